@@ -11,9 +11,9 @@ from flowctl.broker.base import Delivery
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.collectors import Collectors, find_collectors
 from flowctl.model.networks.flow import (
     Plug,
-    PlugKind,
     PlugSpec,
     Processor,
     ProcessorSpec,
@@ -67,8 +67,16 @@ def message(call_id: str = "c1", body: bytes = b"1", **fields: Any) -> Message:
     return Message(id=CallId(call_id), run_id=RunId("r1"), body=body, **fields)
 
 
-def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> CallRoute:
-    """Return the route of `parse.rows` (or of the inbound plug's target)."""
+def collectors(*plugs: Plug) -> Collectors:
+    """Return the gathers and joins among some plugs."""
+    names = {name for own in plugs for name in (own.spec.target, own.spec.gather) if name}
+    return find_collectors(plugs, {name: (f"id-{name}", socket(name).spec) for name in names})
+
+
+def route(
+    *outbound: Plug, inbound: Plug | None = None, beyond: tuple[Plug, ...] = (), **spec: Any
+) -> CallRoute:
+    """Return the route of `parse.rows` (or of the inbound plug's target); `beyond` are other plugs."""
     name = inbound.spec.target if inbound else "parse.rows"
     own = {key: spec.pop(key, None) for key in ("join", "limit")}
     entry = socket(name, **{key: value for key, value in own.items() if value})
@@ -76,7 +84,7 @@ def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> CallRout
         network=NET, worker="h1.shop.parse.worker.1", agent="h1",
         processor=processor(name.partition(".")[0], **spec), socket=entry,
         queue=inbound.queue if inbound else entry.queue, outbound=outbound, inbound=inbound,
-        gathering=frozenset(p.name for p in outbound if p.spec.kind is PlugKind.RESULT),
+        collectors=collectors(*outbound, *([inbound] if inbound else ()), *beyond),
     )  # fmt: skip
 
 

@@ -9,7 +9,6 @@ import sys
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime
-from functools import partial
 from math import inf
 from os import PathLike
 from typing import Any, Self, TypeVar
@@ -37,6 +36,7 @@ from flowctl.portable.app import App, Task
 from flowctl.recipe.load.embedding import entry
 from flowctl.services.calls import approvals, calls, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
+from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
 from flowctl.services.networks import embedded, embedded_recipes, sockets
 
@@ -119,9 +119,8 @@ class LocalFlow:
                 return
             with _unmocked([recipe]):
                 found = read_one(recipe)
-            opening = partial(nullcontext, self._control)
-            expanded = embedded_recipes.with_networks(found, opening)
-            found = embedded_recipes.self_contained(found, expanded, opening)
+            expanded = embedded_recipes.with_networks(found, self._opening)
+            found = embedded_recipes.self_contained(found, expanded, self._opening)
             found = imported_code.in_place(found)
             spec = replace(found.spec, processors=tuple(map(_for_test, found.spec.processors)))
             spec = _isolated(spec) if isolated else spec
@@ -239,6 +238,9 @@ class LocalFlow:
             return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
         return sockets.find(self._control, f"{task.app.name}/{task.socket}")
+
+    def _opening(self) -> nullcontext[Control]:
+        return nullcontext(self._control)
 
     def _entry(self, address: str) -> Socket | None:
         """Return the socket by which values enter a network that is used as a processor."""

@@ -135,6 +135,8 @@ def _tickets(unrun: UnrunCall, joined: Sequence[Slot]) -> Tickets:
 def _aftermath(unrun: UnrunCall, tickets: Tickets, call: Call, *, is_absence: bool) -> Aftermath:
     """Return what follows from the end of a call. Unless a user has cancelled it, its message may return."""
     message = unrun.message
+    if is_absence and unrun.failure.type == BY_USER.type:  # with its run
+        return Aftermath([], [], False)
     if is_absence:
         held = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.held.items()}
         return Aftermath(

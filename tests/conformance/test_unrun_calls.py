@@ -18,9 +18,9 @@ from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
-from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.joining import Slot, collected
 from flowctl.model.calls.messages import Gather, Message, Outgoing, SendOptions
-from flowctl.model.calls.plug_messages import ABSENT, gather_key
+from flowctl.model.calls.tickets import ABSENT, Tickets
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
@@ -100,17 +100,12 @@ def expire(control: Control, queue: str, message: Message) -> None:
 
 def arrive(control: Control, message: Message) -> list[Slot] | None:
     """Store a value of the gather as its worker does."""
-    (scatter,) = message.gathers
-    slot = Slot(
-        socket="n.a.collect",
-        key=gather_key(message, scatter),
-        argument=str(scatter.index),
-        message=message,
-    )
+    collectors = control.store.traffic.unrun_calls.collectors("n")
+    (gather,) = collectors.by_name.values()
+    ticket = Tickets.of(collectors, GATHERED, message.gathers).held[gather.name]
+    slot = Slot(socket="n.a.collect", key="", argument="", message=message)
     call = stores.call(message.id, network="n", socket="a.collect", plug=message.plug)
-    return control.store.traffic.joins.arrive(
-        [Arrival(slot=slot, call=call, mode="gather", total=2)]
-    )[message.id]
+    return control.store.traffic.joins.arrive([collected(gather, ticket, slot, call)])[message.id]
 
 
 @pytest.mark.quick
@@ -160,7 +155,7 @@ def test_a_gather_continues_without_an_expired_value(control: Control) -> None:
     assert (absence.content_type, absence.gathers[0].index) == (ABSENT, 1)
 
 
-def test_a_gather_continues_without_a_purged_value_which_runs_alone_when_restored(
+def test_a_gather_continues_without_a_purged_value_which_is_late_when_restored(
     control: Control,
 ) -> None:
     set_up(control, network(SCATTER, GATHER))
@@ -175,7 +170,8 @@ def test_a_gather_continues_without_a_purged_value_which_runs_alone_when_restore
 
     undo.undo(control)
     restored = queues.peek(control, GATHERED)[-1]
-    assert [slot.message.id for slot in arrive(control, restored) or ()] == ["v1"]
+    assert arrive(control, restored) is None
+    assert end_of(control, "v1") == ("cancelled", "omitted")
 
 
 @pytest.mark.parametrize("for_good", [False, True])

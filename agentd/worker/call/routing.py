@@ -414,7 +414,12 @@ def _route_cancellation(
     """Close a cancelled call: nothing is sent to error plugs or dead letters."""
     assert outcome.failure is not None
     call = _call(route, message, CallStatus.CANCELLED, received_at, outcome)
-    after = after_cancellation(_unfinished_tickets(route, message, outcome), message, call)
+    tickets = _unfinished_tickets(route, message, outcome)
+    if message.content_type == ABSENT and outcome.gathers is None:
+        tickets = tickets.replace(
+            {}
+        )  # in a cancelled run, each further absence would be cancelled, too
+    after = after_cancellation(tickets, message, call)
     failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
     return Finished(
         call=msgspec.structs.replace(call, failure=failure, outputs=after.outputs),

@@ -74,8 +74,9 @@ Rule = Callable[[ActiveCall, "Admission"], Decision | None]
 
 
 def refuse_cycle(call: ActiveCall, _admission: Admission) -> Decision | None:
-    """Refuse a message that passed too many plugs."""
-    return _CYCLE if call.message.hops > MAX_HOPS else None
+    """Refuse a message that passed too many plugs, but not the absence that follows from this."""
+    message = call.message
+    return _CYCLE if message.hops > MAX_HOPS and message.content_type != ABSENT else None
 
 
 def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:

@@ -127,9 +127,9 @@ class Tickets:
         # Those of 0.5.0, and of gathers that were added or renamed, name only their generator.
         adopted = []
         for name in collectors.reach(queue) if others else ():
-            if name not in held and (entry := _find_scatter(others, collectors.by_name[name])):
-                held[name] = structs.replace(entry, collector=entry.collector or name)
-                adopted.append(entry)
+            if name not in held and (found := _find_scatter(others, collectors.by_name[name])):
+                held[name] = structs.replace(found, collector=found.collector or name)
+                adopted.append(found)
         scatters = tuple(entry for entry in others if entry not in adopted)
         return cls(collectors, held, scatters, surplus)
 

@@ -198,7 +198,9 @@ class _Counts:
             for depth in range(len(path))
         }
         rows = look_up(database, _ARRIVED, sorted(places))
-        self._before = {(socket, key): (arrived, total) for socket, key, arrived, total in rows}
+        self._before: dict[Place, tuple[int, int]] = {
+            (socket, key): (arrived, total) for socket, key, arrived, total in rows
+        }
         self._rows = dict(self._before)
 
     @staticmethod

@@ -13,7 +13,7 @@ from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
-from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate

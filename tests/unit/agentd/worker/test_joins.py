@@ -1,6 +1,5 @@
 """What a delivery contributes to a join, and what a complete join runs with."""
 
-from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -11,7 +10,7 @@ from agentd.worker.call.joins import arrival, complete, is_join
 from flowctl.errors import Malformed
 from flowctl.model.calls.joining import Slot, needs
 from flowctl.model.calls.messages import Gather
-from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.networks.flow import Argument, Join, JoinMode
 from tests.flows import item, message, plug, route
 
@@ -26,15 +25,15 @@ SIGNATURE = [
 ]
 
 
-def slot(argument: str, body: bytes, content_type: str = "application/json") -> Slot:
-    value = message(body=body, content_type=content_type)
+def slot(argument: str, body: bytes, content_type: str = "application/json", **fields: Any) -> Slot:
+    value = message(body=body, content_type=content_type, **fields)
     return Slot(socket="shop.sum.up", key="k", argument=argument, message=value)
 
 
 def test_only_plugs_on_arguments_and_gathers_join() -> None:
-    assert is_join(item(route(inbound=LEFT)))
-    assert is_join(item(route(inbound=GATHER)))
-    assert not is_join(item(route(inbound=plug("a.x", "add.pair"))))
+    assert is_join(item(route(inbound=LEFT)), lambda _: SIGNATURE)
+    assert is_join(item(route(inbound=GATHER)), lambda _: SIGNATURE)
+    assert not is_join(item(route(inbound=plug("a.x", "add.pair"))), lambda _: SIGNATURE)
 
 
 def test_defaults_and_variadics_are_not_waited_for() -> None:
@@ -98,16 +97,19 @@ def test_gather_takes_its_position_from_the_scatter() -> None:
 
 
 def test_a_gather_recognises_values_by_the_id_of_a_renamed_generator() -> None:
-    through = replace(route(inbound=GATHER), generator="id-read")
-    outer, inner = Gather("top.all", "o", 1, 2, "id-top"), Gather("load.file", "p", 2, 3, "id-read")
+    through = route(inbound=GATHER)
+    outer, inner = (
+        Gather("top.all", "o", 1, 2, "id-top"),
+        Gather("load.file", "p", 2, 3, "id-read.file"),
+    )
     made = item(through, gathers=(outer, inner), plug=GATHER.name)
     assert arrival(made, []).slot.key == f"{GATHER.name}:p"
-    complete(made, [slot("0", b"1")])
+    complete(made, arrival(made, []), [slot("0", b"1", gathers=(outer, inner))])
     assert made.gathers == (outer,)
 
 
 def test_values_of_an_earlier_release_are_gathered_after_their_generator_was_renamed() -> None:
-    through = replace(route(inbound=GATHER), generator="id-read")
+    through = route(inbound=GATHER)
     old, other = Gather("source.file", "p", 2, 3), Gather("top.all", "o", 1, 2, "id-top")
     made = item(through, gathers=(other, old), plug=GATHER.name)
     found = arrival(made, [])
@@ -125,14 +127,15 @@ def test_value_from_outside_the_scatter_is_rejected() -> None:
 def test_a_complete_gather_runs_with_the_list_in_order_without_absent_places() -> None:
     outer, inner = Gather("top.all", "o", 1, 2), Gather("read.file", "p", 2, 3)
     made = item(route(inbound=GATHER), gathers=(outer, inner), plug=GATHER.name)
-    complete(made, [slot("0", b"1"), slot("1", b"null", ABSENT), slot("2", b"3")])
+    values = [("0", b"1"), ("1", b"null", ABSENT), ("2", b"3")]
+    complete(made, arrival(made, []), [slot(*own, gathers=(outer, inner)) for own in values])
     assert msgspec.json.decode(made.input.body) == [1, 3]
     assert made.gathers == (outer,), "the scatter ends here, the outer one goes on"
 
 
 def test_a_complete_zip_runs_with_named_arguments() -> None:
     made = item(route(inbound=LEFT))
-    complete(made, [slot("left", b"[1]"), slot("right", b'"x"')])
+    complete(made, arrival(made, SIGNATURE), [slot("left", b"[1]"), slot("right", b'"x"')])
     assert (msgspec.json.decode(made.input.body), made.named) == ({"left": [1], "right": "x"}, True)
 
 

@@ -5,7 +5,7 @@ import pytest
 
 from agentd.worker.call.routing import CallOutput, reject, route_outcome, skip
 from flowctl.model.calls.messages import Failure, Gather
-from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import PlugKind, Track
@@ -16,6 +16,7 @@ from tests.flows import NOW, message, outcome, plug, route
 SAVE = plug("parse.rows", "store.save")
 COUNT = plug("parse.rows", "count.up")
 ALARM = plug("parse.rows", "alarm.send", kind=PlugKind.ERROR)
+GATHER = plug("store.save", "sum.up", gather="read.file")
 BOOM = Failure(type="ValueError", message="boom")
 
 
@@ -110,12 +111,11 @@ def test_generator_scatters_outputs_with_their_positions() -> None:
 
 
 def test_empty_generator_notifies_the_gathers() -> None:
-    done = route_outcome(route(SAVE), message(), outcome(outputs=[], scatter=True), NOW, 0.5)
-    (only,) = done.outgoing
-    assert (only.message.content_type, only.message.gathers) == (
-        ABSENT,
-        (Gather("parse.rows", "c1", 0, 0, "id-parse.rows"),),
-    )
+    gather = plug("store.save", "sum.up", gather="parse.rows")
+    empty = outcome(outputs=[], scatter=True)
+    (only,) = route_outcome(route(SAVE, beyond=(gather,)), message(), empty, NOW, 0.5).outgoing
+    assert (only.queue, only.message.content_type) == (gather.queue, ABSENT)
+    assert only.message.gathers == (Gather("parse.rows", "c1", 0, 1, "id-parse.rows", gather.name),)
 
 
 def test_named_outputs_go_to_their_plug_only() -> None:
@@ -131,9 +131,11 @@ def test_routes_choose_the_plugs_of_the_result() -> None:
 
 def test_a_failure_inside_a_scatter_still_completes_the_gather() -> None:
     inside = message(gathers=(Gather("read.file", "p", 3, 9),))
-    done = route_outcome(route(SAVE, ALARM), inside, outcome(failure=BOOM), NOW, 0.5)
+    done = route_outcome(
+        route(SAVE, ALARM, beyond=(GATHER,)), inside, outcome(failure=BOOM), NOW, 0.5
+    )
     kinds = {o.queue: o.message.content_type for o in done.outgoing}
-    assert kinds == {ALARM.queue: "application/json", SAVE.queue: ABSENT}
+    assert kinds == {ALARM.queue: "application/json", GATHER.queue: ABSENT}
 
 
 def test_cancelled_call_creates_no_dead_letter_or_alert() -> None:
@@ -145,12 +147,16 @@ def test_cancelled_call_creates_no_dead_letter_or_alert() -> None:
     assert done.call.failure is not None
     assert [event.action for event in done.events] == ["cancelled"]
     inside = message(gathers=(Gather("read.file", "p", 3, 9),))
-    done = route_outcome(route(SAVE, ALARM), inside, outcome(failure=ended), NOW, 0.5)
-    assert [(o.queue, o.message.content_type) for o in done.outgoing] == [(SAVE.queue, ABSENT)]
+    done = route_outcome(
+        route(SAVE, ALARM, beyond=(GATHER,)), inside, outcome(failure=ended), NOW, 0.5
+    )
+    assert [(o.queue, o.message.content_type) for o in done.outgoing] == [(GATHER.queue, ABSENT)]
 
 
 def test_an_absent_value_is_passed_on_without_running() -> None:
-    done = skip(route(SAVE), message(gathers=(Gather("read.file", "p", 3, 9),)), NOW)
+    done = skip(
+        route(SAVE, beyond=(GATHER,)), message(gathers=(Gather("read.file", "p", 3, 9),)), NOW
+    )
     assert [o.message.content_type for o in done.outgoing] == [ABSENT]
     assert done.call.status is CallStatus.CANCELLED
     assert done.call.failure is not None, "a person did not cancel it"
