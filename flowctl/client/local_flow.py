@@ -247,7 +247,7 @@ class LocalFlow:
         network, _, name = address.rpartition("/")
         for spec in self._networks.values():
             if network in ("", spec.name) and (found := entry(spec, name)):
-                socket = self._control.store.flows.socket(found[0], spec.name)
+                socket = sockets.find(self._control, f"{spec.name}/{found[0]}")
                 return embedded.entry_socket(socket, found[1])
         return None
 

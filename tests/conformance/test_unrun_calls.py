@@ -18,7 +18,7 @@ from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
-from flowctl.model.calls.joining import Slot, collected
+from flowctl.model.calls.joining import Arrival, Slot, collected
 from flowctl.model.calls.messages import Gather, Message, Outgoing, SendOptions
 from flowctl.model.calls.tickets import ABSENT, Tickets
 from flowctl.model.cluster.access import Role

@@ -286,8 +286,7 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
         deeper = [leaf for leaf in some if len(leaf.path) > depth]
         failed = [leaf for leaf in deeper if leaf.path[depth][2] == FAILED_HERE]
         if len(deeper) < len(some) and not failed:
-            # There are several only if a worker of 0.5.0 has not divided the ticket.
-            used += sorted(some, key=lambda leaf: leaf.path)
+            used += _distinct(some) if len(some) > 1 else some
             continue
         branches: defaultdict[int, list[_Leaf]] = defaultdict(list)
         for leaf in failed or some:
@@ -297,6 +296,14 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
             return []
         pending += [(depth + 1, branches[index]) for index in reversed(range(total))]
     return used
+
+
+def _distinct(leaves: Sequence[_Leaf]) -> list[_Leaf]:
+    """Return the first value, or else absence, of each path: workers of 0.5.0 do not divide tickets."""
+    found: dict[Path, _Leaf] = {}
+    for leaf in sorted(leaves, key=lambda own: own.held[1].message.content_type == ABSENT):
+        found.setdefault(leaf.path, leaf)
+    return [found[path] for path in sorted(found)]
 
 
 def _end_late(

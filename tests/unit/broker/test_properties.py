@@ -46,7 +46,7 @@ def test_flowctl_headers_have_the_prefix() -> None:
         "x-fc-argument": "left",
         "x-fc-attempt": 2,
         "x-fc-hops": 3,
-        "x-fc-gathers": '[["s","c",0,1,"i"]]',
+        "x-fc-gathers": '[["s","c",0,1,"i","",[]]]',
         "x-fc-again": True,
         "x-fc-keyed": True,
         "x-fc-reason": "timeout",
