@@ -136,7 +136,7 @@ def test_gather_waits_for_every_index_and_keeps_their_order(store: Store) -> Non
 
 
 def test_gathers_are_completed_by_batches_of_any_size(store: Store) -> None:
-    """Also where one index has two values: the first counts, and the other waits on."""
+    """Also where one index has two values: the first counts, and the other is late."""
     indexes = [0, 1, 2, 1, 3, 4, 5]
     for size in (1, 3, 7):
         fields: dict[str, Any] = {"mode": "gather", "total": 6, "key": f"by {size}"}
@@ -150,7 +150,7 @@ def test_gathers_are_completed_by_batches_of_any_size(store: Store) -> None:
         again = store.traffic.joins.arrive(made)
         assert again == answers
         assert {status(store, f"{size}.{n}") for n in (0, 1, 2, 4, 5)} == {CallStatus.JOINED}
-        assert status(store, f"{size}.3") is CallStatus.WAITING
+        assert status(store, f"{size}.3") is CallStatus.CANCELLED
         assert status(store, f"{size}.6") is CallStatus.RECEIVED
     assert store.dump()["gathering"] == []
 

@@ -116,10 +116,10 @@ def test_a_socket_that_waits_for_all_is_a_join_of_its_plugs() -> None:
     first, second = plug("a.x", "parse.rows"), plug("b.x", "parse.rows")
     through = replaced(route(inbound=first), waits=(first.name, second.name))
     call = item(through)
-    assert is_join(call)
+    assert is_join(call, lambda _: [ROW])
     found = arrival(call, [ROW])
     assert (found.slot.argument, found.needs) == (first.name, (first.name, second.name))
-    assert not is_join(item(replaced(through, inbound=None)))
+    assert not is_join(item(replaced(through, inbound=None)), lambda _: [ROW])
 
 
 def slot(argument: str, body: bytes, content_type: str = "application/json") -> Slot:
@@ -131,10 +131,14 @@ def slot(argument: str, body: bytes, content_type: str = "application/json") -> 
 def test_values_of_several_types_are_joined_as_parts() -> None:
     through = replaced(route(inbound=plug("a.x", "parse.rows", argument="a")))
     call = item(through)
-    complete(call, [slot("a", b"1"), slot("b", b"\xff\x00", "application/octet-stream")])
+    complete(
+        call,
+        arrival(call, []),
+        [slot("a", b"1"), slot("b", b"\xff\x00", "application/octet-stream")],
+    )
     assert (call.named, call.input.body) == (True, b"1\xff\x00")
     assert call.parts == (("a", "application/json", 1), ("b", "application/octet-stream", 2))
     waits = replaced(through, waits=("p", "q"))
     call = item(waits)
-    complete(call, [slot("p", b"1"), slot("q", b"[2]"), slot("gone", b"3")])
+    complete(call, arrival(call, []), [slot("p", b"1"), slot("q", b"[2]"), slot("gone", b"3")])
     assert (call.named, call.input.body, call.parts) == (False, b"[1,[2]]", ())
