@@ -160,7 +160,10 @@ class PlugOptions(TypedDict, total=False):
     on: Literal["result", "error", "reject", "request"]
     route: str
     argument: str
-    gather: str
+    gather: str | Callable[..., object]
+    """The generator: `"processor.socket"`, or its task or function."""
+    on_failure: Literal["wait", "fail", "omit"]
+    """With `gather`: wait for the retry of a failed value, fail with it, or omit it."""
     delay: str | float | timedelta | Mapping[str, Json]
     priority: Literal["high", "normal", "low"]
     allow_cycle: bool

@@ -248,7 +248,10 @@ def _edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:
 def _plug(source: object, edge: Edge, members: list[Member]) -> Values:
     start = _address("a plug leads from", source, members)
     end = _address(f"{start} has a plug to", edge.target, members)
-    return {"from": start, "to": end, **edge.options}
+    values = {"from": start, "to": end, **edge.options}
+    if callable(generator := values.get("gather")):
+        values["gather"] = _address(f"a plug from {start} gathers", generator, members)
+    return values
 
 
 def _address(complaint: str, target: object, members: list[Member]) -> str:
@@ -272,7 +275,7 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
     shown = getattr(function, "__qualname__", repr(function))
     raise InvalidInput(
         f"{complaint} {shown}, which is {what}",
-        remedy='write the target as "processor.socket"',
+        remedy='write it as "processor.socket"',
     )
 
 

@@ -59,6 +59,11 @@ class Trace:
     """What its waiting calls wait for, by ID."""
     tags: tuple[Tag, ...] = ()
 
+    @property
+    def partial(self) -> bool:
+        """Whether a gather or join continued without a value."""
+        return any(call.is_omitted for call in self.calls)
+
     def __iter__(self) -> Iterator[Call]:
         return iter(self.calls)
 

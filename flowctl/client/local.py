@@ -33,6 +33,8 @@ class LocalRun:
     """The calls that failed after all retries."""
     waiting: int
     """Number of values left in joins."""
+    partial: bool = False
+    """Whether a gather or join continued without a value."""
 
     def check(self) -> LocalRun:
         """Return this run if no call failed.
@@ -112,4 +114,5 @@ def run_local(
         calls=results.count.calls,
         failures=results.failures,
         waiting=results.count.waiting,
+        partial=bool(results.count.omitted),
     )

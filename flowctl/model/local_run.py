@@ -66,6 +66,11 @@ class Trial(Struct, frozen=True, kw_only=True):
     """What the graph shows in place of copied processors, sockets and plugs, by their names."""
 
     @property
+    def partial(self) -> bool:
+        """Whether a gather or join continued without a value."""
+        return any(records.call.is_omitted for records in self.calls)
+
+    @property
     def stopped(self) -> str:
         """The reason why it ended before all messages were processed."""
         return self.ending.stopped if self.ending else ""

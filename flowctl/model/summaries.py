@@ -188,6 +188,8 @@ class JoinRow(Struct, frozen=True):
     """The arguments without a value; for a gather the missing and the total number."""
     oldest_at: datetime | None
     times_out_at: datetime | None = None
+    rule_text: str = ""
+    """The rule for people, who see the difference between `zip` and no rule."""
 
     @property
     def name(self) -> str:
@@ -305,6 +307,8 @@ class RunRow(Struct, frozen=True):
     running: int
     began_at: datetime | None
     seconds: float | None
+    partial: bool = False
+    """Whether a gather or join continued without a value."""
 
 
 class GateRow(Struct, frozen=True):

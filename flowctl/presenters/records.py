@@ -20,6 +20,7 @@ from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, tags
 from flowctl.services.records.call_pages import ROWS
+from flowctl.text.formatting import first_of
 
 _FAR = 20_000
 """The number of calls that are searched for the newest runs."""
@@ -74,10 +75,12 @@ def _run(control: Control, name: str) -> Sheet:
     found = queued.run(control, name)
     row = traffic_views.summarize_run(found)
     tagged = tags.of_run(control, row.id)
+    reasons = first_of(traffic_views.omissions(found))
+    properties = flow_views.properties(traffic_views.RUNS, row, now)
     return Sheet(
         kind="run",
         name=row.id,
-        properties=flow_views.properties(traffic_views.RUNS, row, now)
+        properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
         + traffic_views.tags_property(tagged),
         document=trace_document(found, waits=waits.explain(control, found), tags=tagged),
         tables=(("Calls", traffic_views.calls(found, now)),),

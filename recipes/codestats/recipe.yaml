@@ -23,5 +23,5 @@ processors:
 plugs:
   - find.packages -> find.chunks
   - find.chunks -> parse.measure
-  - {from: parse.measure, to: report.package, gather: find.chunks}
-  - {from: report.package, to: report.table, gather: find.packages}
+  - {from: parse.measure, to: report.package, gather: find.chunks, on_failure: wait}
+  - {from: report.package, to: report.table, gather: find.packages, on_failure: wait}

@@ -30,5 +30,5 @@ processors:
 plugs:
   - site.addresses -> fetch.passages
   - fetch.passages -> model.embed
-  - {from: model.embed, to: table.of_document, gather: fetch.passages}
-  - {from: table.of_document, to: table.write, gather: site.addresses}
+  - {from: model.embed, to: table.of_document, gather: fetch.passages, on_failure: wait}
+  - {from: table.of_document, to: table.write, gather: site.addresses, on_failure: wait}

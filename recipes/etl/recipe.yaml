@@ -43,7 +43,8 @@ plugs:
   - orders.rows -> check.row
   - check.row -> sort.order
   - check.row !> store.broken
-  - {from: check.row, to: report.loaded, gather: orders.rows}
+  # Broken rows are never retried, so the report omits them, and the run is partial.
+  - {from: check.row, to: report.loaded, gather: orders.rows, on_failure: omit}
   - sort.order:large -> store.large
   - sort.order:home -> store.home
   - sort.order:unmatched -> store.abroad

@@ -23,6 +23,6 @@ processors:
     sockets: {top: top}
 plugs:
   - files.find -> map.count
-  - {from: map.count, to: shuffle.buckets, gather: files.find}
+  - {from: map.count, to: shuffle.buckets, gather: files.find, on_failure: wait}
   - shuffle.buckets -> reduce.add
-  - {from: reduce.add, to: report.top, gather: shuffle.buckets}
+  - {from: reduce.add, to: report.top, gather: shuffle.buckets, on_failure: wait}

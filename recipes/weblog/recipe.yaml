@@ -24,7 +24,7 @@ processors:
       broken: note
 plugs:
   - read.blocks -> parse.block
-  - {from: parse.block, to: report.sessions, gather: read.blocks}
+  - {from: parse.block, to: report.sessions, gather: read.blocks, on_failure: wait}
   - parse.block -> parse.each
   - parse.each -> parse.strict
   - parse.strict !> report.broken

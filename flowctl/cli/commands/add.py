@@ -17,14 +17,15 @@ from flowctl.cli.frame.options import (
     CodeFile,
     Cron,
     Interval,
+    JoinRule,
     Module,
     Schemas,
     canvas_of,
     field_options,
     schedule_of,
     schemas_of,
-    with_by_run,
     with_given,
+    with_join,
 )
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, read_code, session_of
@@ -190,6 +191,7 @@ def socket(
         str, typer.Option("--payload", help="JSON that the schedule sends (default: null).")
     ] = "",
     schema: Schemas = None,
+    join_mode: JoinRule = None,
     by_run: ByRun = None,
     **given: Any,
 ) -> None:
@@ -200,7 +202,7 @@ def socket(
         raise InvalidInput(f'invalid socket "{name}"', remedy="write PROCESSOR.SOCKET")
     schedule = schedule_of(cron, interval, payload)
     spec = SocketSpec(name=own, schedule=schedule, schemas=schemas_of(schema or []))
-    spec = with_by_run(with_given(spec, given, is_new=True), by_run, given)
+    spec = with_join(with_given(spec, given, is_new=True), join_mode, by_run, given)
     with session.control() as control:
         found = processors.find(control, owner)
         change = network_edits.with_socket(found.name, spec)
@@ -214,7 +216,7 @@ def socket(
         "flowctl add plug price.total report.failure --on-error"
     ),
 )
-@field_options(PlugSpec, "on_error on_reject on_request route gather name allow_cycle")
+@field_options(PlugSpec, "on_error on_reject on_request route gather on_failure name allow_cycle")
 def plug(
     ctx: typer.Context,
     source: Annotated[

@@ -35,7 +35,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.results import result_text
 from flowctl.render.basics.table import builtin
-from flowctl.render.calls.call_tables import body_value, failure_text
+from flowctl.render.calls.call_tables import body_value, failure_text, omissions
 from flowctl.services.control import Control
 from flowctl.services.local import local as local_run
 from flowctl.services.local import run_recipe, trials
@@ -234,6 +234,7 @@ def _document(results: run_recipe.RunResults, values: dict[str, list[Any]]) -> d
         "id": results.run_id,
         "seconds": round(results.seconds, 3),
         "count": builtin(results.count),
+        "partial": bool(results.count.omitted),
         "results": values,
         "failures": builtin(results.failures),
     }
@@ -242,9 +243,11 @@ def _document(results: run_recipe.RunResults, values: dict[str, list[Any]]) -> d
 def _report_end(session: Session, results: run_recipe.RunResults) -> None:
     count = results.count
     failed = f", {count.failed:,} failed" if count.failed else ""
-    print_message(
-        session.flags, f"{plural(count.calls, 'call')}{failed} in {duration(results.seconds)}"
-    )
+    partial_note = ", partial" if count.omitted else ""
+    took = duration(results.seconds)
+    print_message(session.flags, f"{plural(count.calls, 'call')}{failed} in {took}{partial_note}")
+    for reason in omissions(results.omitted)[:10]:
+        print_message(session.flags, f"partial: {reason}")
     for socket, calls in results.undecided.items():
         print_message(
             session.flags,

@@ -85,9 +85,12 @@ def _show(session: Session, trial: Trial) -> None:
     elif session.flags.output is OutputFormat.NAME:
         emit("".join(f"call/{records.call.id}\n" for records in trial.calls))
     else:
-        show_object("trial", {"calls": documents, "stopped": trial.stopped}, session.flags)
+        document = {"calls": documents, "stopped": trial.stopped, "partial": trial.partial}
+        show_object("trial", document, session.flags)
     failed = len(failures(trial.calls))
     more = f", {failed} failed" if failed else ""
+    if trial.partial:
+        more += ", partial"
     print_message(
         session.flags,
         f"{plural(count_calls(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",

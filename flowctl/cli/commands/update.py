@@ -17,14 +17,16 @@ from flowctl.cli.frame.options import (
     CodeFile,
     Cron,
     Interval,
+    JoinRule,
     Module,
     Schemas,
     canvas_of,
     field_options,
     schedule_of,
     schemas_of,
-    with_by_run,
     with_given,
+    with_join,
+    with_plug_options,
 )
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Wait
@@ -141,6 +143,7 @@ def socket(
         bool, typer.Option("--no-schedule", help="Remove the schedule.")
     ] = False,
     schema: Schemas = None,
+    join_mode: JoinRule = None,
     by_run: ByRun = None,
     **given: Any,
 ) -> None:
@@ -154,7 +157,7 @@ def socket(
         if times := schedule_of(cron, interval):
             schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
         desired = replace(
-            with_by_run(with_given(found.spec, given), by_run, given),
+            with_join(with_given(found.spec, given), join_mode, by_run, given),
             schedule=schedule,
             schemas=found.spec.schemas | schemas_of(schema or []),
         )
@@ -166,7 +169,7 @@ def socket(
 @app.command(
     name="plug", epilog="flowctl update plug parse.order-price.total --target price.subtotal"
 )
-@field_options(PlugSpec, "argument route gather name force")
+@field_options(PlugSpec, "argument route gather on_failure name force")
 def plug(
     ctx: typer.Context,
     plug_name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the plug.")],
@@ -175,11 +178,13 @@ def plug(
     ] = False,
     **given: Any,
 ) -> None:
-    """Change the ends of a plug; applies from the next result on."""
+    """Change a plug; applies from the next result on."""
     session = session_of(ctx)
     with session.control() as control:
         found = plugs.find(control, plug_name)
-        change = network_edits.with_plug_changed(found.name, partial(with_given, given=given))
+        change = network_edits.with_plug_changed(
+            found.name, partial(with_plug_options, given=given)
+        )
         planned = network_edits.edit(control, found.network, change)
         _carry_out(session, control, planned, "plug", found.name, force=force)
 

@@ -64,8 +64,10 @@ def wait(
             if not name:
                 raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
             look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
+            progress = None
             if kind == "run" and condition in ("ready", "done"):
-                look = partial(_once_recorded, control, RunProgress(control, name).check, name)
+                progress = RunProgress(control, name)
+                look = partial(_once_recorded, control, progress.check, name)
             elif kind == "call" and condition in ("ready", "done"):
                 look = partial(_unless_stalled, StallWatch(control), look, name)
             outcome = waiting.until(
@@ -74,7 +76,8 @@ def wait(
                 timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            show_done(session.flags, kind, name, outcome, {})
+            document = {"partial": progress.is_partial} if progress else {}
+            show_done(session.flags, kind, name, outcome, document)
 
 
 Probe = Callable[[Control, str, str], waiting.ConditionState]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator, Mapping
+from enum import StrEnum
 from typing import Annotated, Any, TypeVar, get_origin
 
 import typer
@@ -14,7 +15,7 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.session import read_text
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import DeclaredField, declared_fields
-from flowctl.model.networks.flow import ProcessorSpec, SocketSpec
+from flowctl.model.networks.flow import Join, JoinMode, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.synonyms import option
 from flowctl.recipe.load.canvases import replace_keys
@@ -28,6 +29,15 @@ Command = TypeVar("Command", bound=Callable[..., None])
 _OPTION_TYPES: dict[Any, Any] = {float: str, tuple: list[str], dict: list[str]}
 """The types of options whose fields have another type; a float is a duration."""
 
+
+class JoinChoice(StrEnum):
+    """The values of `--join`."""
+
+    ZIP = "zip"
+    LATEST = "latest"
+    NONE = "none"
+
+
 Cron = Annotated[str, typer.Option("--cron", help="Call the socket on this cron schedule.")]
 Interval = Annotated[
     str, typer.Option("-i", "--interval", help="Call the socket at this interval, such as 5m.")
@@ -37,6 +47,14 @@ CodeFile = Annotated[
 ]
 Module = Annotated[
     str | None, typer.Option("-m", "--module", help="Module that contains the functions.")
+]
+JoinRule = Annotated[
+    JoinChoice | None,
+    typer.Option(
+        "--join",
+        help="Combine values for several arguments in the order of arrival (zip), use the latest"
+        " of each, or pair the values of one call (none, as for a new socket).",
+    ),
 ]
 ByRun = Annotated[
     bool | None,
@@ -142,17 +160,37 @@ def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: b
     return replace(spec, **changes)
 
 
-def with_by_run(spec: SocketSpec, by_run: bool | None, given: Mapping[str, Any]) -> SocketSpec:
-    """Return a socket with the option `ByRun` applied, which replaces a join by a field.
+def with_join(
+    spec: SocketSpec, choice: JoinChoice | None, by_run: bool | None, given: Mapping[str, Any]
+) -> SocketSpec:
+    """Return a socket with the options `JoinRule` and `ByRun` applied, after `with_given`.
+
+    `ByRun` replaces a join by a field, and `--join none` removes the whole rule.
 
     Raises:
-        InvalidInput: a field is given, too.
+        InvalidInput: the options contradict each other.
     """
-    if by_run and given.get("join_field"):
+    field, join = given.get("join_field"), spec.join
+    if by_run and field:
         raise InvalidInput("give --by-run or --join-by, not both")
-    if by_run is None or given.get("join_field"):
-        return spec
-    return replace(spec, join=replace(spec.join, by_run=by_run, field=""))
+    if choice is JoinChoice.NONE:
+        if by_run or field:
+            raise InvalidInput(
+                f"give --join none or {'--join-by' if field else '--by-run'}, not both"
+            )
+        return replace(spec, join=Join(timeout=join.timeout))
+    if by_run is not None and not field:
+        join = replace(join, by_run=by_run, field="")
+    if choice:
+        join = replace(join, mode=JoinMode(choice), by_arrival=choice is JoinChoice.ZIP)
+    return replace(spec, join=join)
+
+
+def with_plug_options(spec: PlugSpec, given: Mapping[str, Any]) -> PlugSpec:
+    """Return a plug with its options applied; one that stops gathering loses its `on_failure`."""
+    if given.get("gather") == "":
+        spec = replace(spec, on_failure=None)
+    return with_given(spec, given)
 
 
 def _size(text: str, option: str) -> int:

@@ -74,6 +74,8 @@ class RunCount(Struct, frozen=True, kw_only=True):
     failed: int
     running: int
     waiting: int
+    omitted: int = 0
+    """Calls that make the run partial."""
 
     def is_quiet(self, seeds: int) -> bool:
         """Return whether all calls that resulted from the `seeds` first messages have ended."""

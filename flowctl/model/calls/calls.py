@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import OMITTED, Failure
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -65,6 +65,12 @@ class Call(Struct, frozen=True):
         """Whether it ended without a worker: its message expired, was purged, or lost its consumer."""
         has_ended = self.status in (CallStatus.FAILED, CallStatus.CANCELLED)
         return has_ended and not self.worker and self.started_at is None
+
+    @property
+    def is_omitted(self) -> bool:
+        """Whether it records that a gather or join lacks a value, which makes its run partial."""
+        is_cancelled = self.status is CallStatus.CANCELLED
+        return is_cancelled and self.failure is not None and self.failure.type == OMITTED
 
 
 class Result(Value, frozen=True, kw_only=True):

@@ -64,6 +64,7 @@ class RunStatus(StrEnum):
     QUEUED = "queued"
     DEAD = "dead letter"
     FAILED = "failed"
+    PARTIAL = "partial"  # a gather or join continued without a value
     CANCELLED = "cancelled"
     DONE = "done"
     UNKNOWN = "unknown"
@@ -94,6 +95,11 @@ class FoundRun(Struct, frozen=True, kw_only=True):
     tags: tuple[Tag, ...]
     key: str
     """The idempotency key, if that has matched."""
+
+    @property
+    def partial(self) -> bool:
+        """Whether a gather or join continued without a value, whatever its `status` is."""
+        return any(place.status is RunStatus.PARTIAL for place in self.places)
 
 
 class KeyedCall(NamedTuple):

@@ -78,7 +78,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     """The function, or method of the module's class; ignored by commands."""
     schedule: Schedule | None = None
     join: Annotated[
-        Join, RecipeKey("How values for several arguments are combined.", default="zip")
+        Join,
+        RecipeKey(
+            "How values for several arguments are combined.",
+            default="values of one call are paired, others in the order of arrival",
+        ),
     ] = Join()
     queue: Annotated[QueueLimits, RecipeKey("Limits of the queue.")] = QueueLimits()
     wait_all: Annotated[
@@ -568,6 +572,12 @@ def schedule_text(schedule: Schedule | None) -> str:
     return f"every {duration(schedule.every)}" if schedule.every else f"at {schedule.at}"
 
 
-def join_text(spec: SocketSpec) -> str:
-    """Return the join rule of a socket: `zip`, `latest by run`, `zip, wait all`."""
-    return f"{spec.join.text}, wait all" if spec.wait_all else spec.join.text
+def on_failure_text(plug: PlugSpec) -> str:
+    """Return what the gather of a plug does about a failed value; empty for other plugs."""
+    return str(plug.on_failure or "not set") if plug.gather else ""
+
+
+def join_text(spec: SocketSpec, *, for_json: bool = False) -> str:
+    """Return the join rule of a socket: `values of one call`, `latest by run`, `zip, wait all`."""
+    rule = spec.join.json_text if for_json else spec.join.text
+    return f"{rule}, wait all" if spec.wait_all else rule

@@ -26,10 +26,9 @@ class Join(Struct, frozen=True, kw_only=True):
 
     mode: Annotated[
         JoinMode,
-        RecipeKey("Use each value once, in order (zip), or the latest of each (latest)."),
-        CommandOption(
-            "Combine values for several arguments in order (zip), or use the latest of each.",
-            "--join",
+        RecipeKey(
+            "Use each value once, in the order of arrival (zip), or the latest of each (latest).",
+            default="each value once; without `by`, values of one call are paired",
         ),
     ] = JoinMode.ZIP
     by_run: bool = False
@@ -56,12 +55,22 @@ class Join(Struct, frozen=True, kw_only=True):
         ),
     ] = 0.0
     by_arrival: bool = False
-    """The user wrote `zip`: also values that descend from one call are paired in the order of arrival."""
+    """The user wrote `zip`: also values that descend from one call are paired in the order of arrival.
+
+    Always false with `latest` or `by`, which state the rule themselves.
+    """
 
     def __post_init__(self) -> None:
         if self.field:
             structs.force_setattr(self, "by_run", self.field == RUN)
             structs.force_setattr(self, "field", "" if self.by_run else self.field)
+        if self.by_arrival and (self.by or self.mode is not JoinMode.ZIP):
+            structs.force_setattr(self, "by_arrival", False)
+
+    @property
+    def has_rule(self) -> bool:
+        """Whether the user chose which values belong together; a timeout is no rule."""
+        return bool(self.by_arrival or self.by or self.mode is not JoinMode.ZIP)
 
     @property
     def follows_forks(self) -> bool:
@@ -76,8 +85,15 @@ class Join(Struct, frozen=True, kw_only=True):
 
     @property
     def text(self) -> str:
-        """The rule in words: `zip`, `latest by run`, `zip by order_id, timeout 3d`."""
-        rule = f"{self.mode} by {self.by}" if self.by else str(self.mode)
+        """The rule in words: `values of one call`, `zip`, `latest by run`, `zip by order_id, timeout 3d`."""
+        return self.json_text if self.has_rule else self._with_timeout("values of one call")
+
+    @property
+    def json_text(self) -> str:
+        """The `text` in JSON output, where a join without a rule is `zip`."""
+        return self._with_timeout(f"{self.mode} by {self.by}" if self.by else str(self.mode))
+
+    def _with_timeout(self, rule: str) -> str:
         return f"{rule}, timeout {duration(self.timeout)}" if self.timeout else rule
 
 

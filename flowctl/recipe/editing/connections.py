@@ -11,6 +11,7 @@ from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.networks.flow import (
     Join,
     NetworkSpec,
+    OnFailure,
     PlugKind,
     PlugSpec,
     ProcessorSpec,
@@ -39,9 +40,10 @@ def possible_plugs(
 
     Results come before errors. If a function requires several arguments, those without a plug come
     first, and the plug that fills no particular argument comes last. Behind a generator, each plug is
-    followed by one that gathers the results in a list. Plugs that close a cycle come after all others,
-    with permission to do so. `read` returns the text of files of `path` sources, for the arguments of
-    functions. `ends` are those of this network, if it uses others as processors.
+    followed by one that gathers the results in a list, and waits for the retry of failed ones. Plugs that
+    close a cycle come after all others, with permission to do so. `read` returns the text of files of
+    `path` sources, for the arguments of functions.
+    `ends` are those of this network, if it uses others as processors.
     """
     ends = ends or PlugEnds(spec)
     present = {_nature(plug) for plug in spec.plugs}
@@ -67,7 +69,7 @@ def possible_plugs(
         if any(_is_scattered(start, name, ends.plugs) for start in starts)
     ]
     found += [
-        structs.replace(plug, gather=generator)
+        structs.replace(plug, gather=generator, on_failure=OnFailure.WAIT)
         for plug in found
         for generator in generators
         if _can_gather(plug, ends) and not required[plug.target]

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import UNSET
 
-from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.flow import NetworkSpec, OnFailure
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import CANVASES
 from flowctl.recipe.editing.form_text import NOWHERE
@@ -73,8 +73,19 @@ def replace_at(document: Values, path: Path, value: Any) -> Values:
     """Return a recipe with another value at a path; `UNSET` removes it."""
     if path == ("run_as",):
         document = with_shared_user(document)
+    if path[:1] == ("plugs",) and path[2:] == ("gather",):
+        document = _with_on_failure(document, path[:2], gathers=value is not UNSET)
     changed: Values = _replace_at(_NETWORK, document, path, value)
     return changed
+
+
+def _with_on_failure(document: Values, plug: Path, *, gathers: bool) -> Values:
+    """Return a recipe in which a plug that begins to gather waits for retries, and one that stops has no choice."""
+    found = part(document, plug)
+    present = found[1] if found else {}
+    if gathers and present.keys() & {"gather", "on_failure"}:
+        return document
+    return replace_at(document, (*plug, "on_failure"), OnFailure.WAIT.value if gathers else UNSET)
 
 
 def with_shared_user(document: Values) -> Values:

@@ -20,6 +20,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import (
     AgentSpec,
     Join,
+    JoinMode,
     NetworkSpec,
     PlugKind,
     PlugSpec,
@@ -195,6 +196,14 @@ def _rate(rate: Rate) -> Any:
     return short if short and rate.scope is RateScope.PROCESSOR else _record(rate)
 
 
+def _join(join: Join) -> Any:
+    """Return a join; `zip` is written only if the user chose it, as it differs from no rule."""
+    has_mode = join.by_arrival or join.mode is not JoinMode.ZIP
+    mode = {"mode": join.mode.value} if has_mode else {}
+    values = mode | _unless_empty("by", join.by) | _keys(join)
+    return values["mode"] if values.keys() == {"mode"} else _Flow(values)
+
+
 def _webhook(webhook: Webhook) -> Any:
     values = _keys(webhook)
     return _Flow(values) if values.keys() - {"signature"} else values.get("signature", True)
@@ -203,7 +212,7 @@ def _webhook(webhook: Webhook) -> Any:
 _SHORT: dict[type[Struct], Callable[[Any], Any]] = {
     Scale: lambda scale: _short(scale, min=scale.min, max=scale.max),
     Retry: lambda retry: _short(retry, max=retry.max),
-    Join: lambda join: _short(join, mode=join.mode.value, **_unless_empty("by", join.by)),
+    Join: _join,
     Delay: lambda delay: _record(delay) if delay.until else _short(delay),
     Canary: _short,
     Rate: _rate,

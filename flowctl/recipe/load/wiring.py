@@ -48,6 +48,9 @@ def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     joins = {f"{p.name}.{s.name}": s.join for p in spec.processors for s in p.sockets}
     for path, plug in placed:
         _check_delay(f"{path}.delay", plug, notes)
+        if plug.on_failure and not plug.gather:
+            remedy = "add gather, or remove on_failure; `on: error` forwards failures"
+            notes.add(f"{path}.on_failure", "on_failure needs gather", remedy)
         if plug.gather and (join := joins.get(plug.target)) and (join.field or join.timeout):
             message = f"{plug.target} has a join by a field or with a timeout, which gathers do not follow"
             notes.add(f"{path}.gather", message, "gather at another socket, and plug that one in")

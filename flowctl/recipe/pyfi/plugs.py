@@ -35,7 +35,16 @@ def read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
             draft.comments.above(where, line)
     plugs = list(found.values())
     _allow_cycles(draft, plugs)
+    _pair_by_arrival(draft, plugs)
     return plugs
+
+
+def _pair_by_arrival(draft: ConversionDraft, plugs: list[Values]) -> None:
+    """Let the sockets whose arguments plugs fill combine values in the order of arrival, as PYFI does."""
+    for plug in plugs:
+        if "argument" in plug:
+            processor, _, socket = plug["to"].partition(".")
+            draft.processors[processor]["sockets"][socket].setdefault("join", "zip")
 
 
 def _plug(draft: ConversionDraft, section: Section) -> Values:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from enum import Enum
+from enum import Enum, EnumType
 from functools import cache
 from typing import Any, TypeVar, get_args, get_origin
 
@@ -127,9 +127,11 @@ def _value(field: DeclaredField, value: Any) -> Any:
             name: _construct_or_default(struct, item, None) if isinstance(item, dict) else item
             for name, item in value.items()
         }
+    if field.type is Join:
+        return construct(Join, value, by_arrival="mode" in value)
     if field.type in _RECORDS:
         return _construct_or_default(field.type, value, field.default)
-    return type(field.default)(value) if isinstance(field.default, Enum) else value
+    return field.type(value) if isinstance(field.type, EnumType) else value
 
 
 def _construct_or_default(struct: Any, value: Mapping[str, Any], default: Any) -> Any:

@@ -94,6 +94,8 @@ class Field(Struct, frozen=True):
     right: bool = False
     wide: bool = False
     title: str = ""
+    text: Callable[[Any], str] | None = None
+    """Returns the cell of an object instead of `show`, if people need more than the value."""
 
     def value(self, thing: Any) -> object:
         """Return the value of an object."""
@@ -126,7 +128,8 @@ def build(
     # Column by column, because each is one call of `map`: listings have thousands of rows.
     values = [list(map(field.read or attrgetter(field.key), objects)) for field in fields]
     cells = [
-        map(field.show, column, repeat(now)) for field, column in zip(fields, values, strict=True)
+        map(field.text, objects) if field.text else map(field.show, column, repeat(now))
+        for field, column in zip(fields, values, strict=True)
     ]
     documents = {
         key: column

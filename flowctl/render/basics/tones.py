@@ -45,7 +45,7 @@ STATUS_TONES: dict[str, Tone] = {
         Tone.WARN,
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
-    **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn"), Tone.WARN),
+    **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn", "partial"), Tone.WARN),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),
     **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }
@@ -70,7 +70,7 @@ def tone_of(key: str, value: object) -> Tone:
         return Tone.NAME
     if not value:
         return Tone.DIM
-    return Tone.PLAIN
+    return Tone.WARN if key == "partial" else Tone.PLAIN
 
 
 def tone_of_load(value: float) -> Tone:

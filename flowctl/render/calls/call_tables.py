@@ -163,6 +163,7 @@ RUNS = (
     Field("id", show=_id),
     *attributes("network socket"),
     *attributes("calls failed running", right=True),
+    Field("partial", show=lambda value, _now: "partial" if value else NOTHING, title="NOTE"),
     Field("began_at", show=age, title="STARTED"),
     Field(
         "seconds",
@@ -189,7 +190,18 @@ def summarize_run(values: Sequence[Call]) -> RunRow:
         running=sum(call.status in ACTIVE for call in values),
         began_at=min(begins, default=None),
         seconds=(max(ends) - min(begins)).total_seconds() if begins and ends else None,
+        partial=any(call.is_omitted for call in values),
     )
+
+
+def omissions(values: Iterable[Call]) -> list[str]:
+    """Return the different reasons why a run is partial, each with its socket."""
+    reasons = (
+        f"{call.socket}: {printable(one_line(call.failure.message, 120))}"
+        for call in values
+        if call.failure and call.is_omitted
+    )
+    return list(dict.fromkeys(reasons))
 
 
 LAST = datetime.max.replace(tzinfo=UTC)

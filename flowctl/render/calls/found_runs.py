@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
 
-from flowctl.model.calls.tags import FoundRun, RunPlace, tags_text
+from flowctl.model.calls.tags import FoundRun, RunPlace, RunStatus, tags_text
 from flowctl.render.basics.table import Field, Table, attributes, build
 from flowctl.text.formatting import NOTHING, age, one_line, printable
 
@@ -24,8 +24,9 @@ def _where(places: Sequence[RunPlace], _now: datetime) -> str:
         parts.append(
             f"{other}{socket}" + f" ({count:,} calls)" * (count > 1) + f": {detail}" * bool(detail)
         )
-    more = [f"{len(counts) - _PLACES:,} more"] * (len(counts) > _PLACES)
-    return printable("; ".join(parts + more))
+    if rest := [status for status, _ in counts][_PLACES:]:
+        parts.append(f"{len(rest):,} more" + (", partial" if RunStatus.PARTIAL in rest else ""))
+    return printable("; ".join(parts))
 
 
 _FIELDS = (
@@ -36,6 +37,7 @@ _FIELDS = (
     Field("places", show=_where, title="WHERE"),
     *attributes("network socket key", wide=True),
     Field("calls", right=True, wide=True),
+    Field("partial", wide=True),
 )
 
 

@@ -24,7 +24,8 @@ def _key(value: Any, _now: datetime) -> str:
 
 
 JOINS = (
-    *attributes("socket rule"),
+    Field("socket"),
+    Field("rule", text=lambda row: row.rule_text or row.rule),
     Field("key", show=_key),
     *attributes("waiting missing"),
     Field("oldest_at", show=age, title="OLDEST"),

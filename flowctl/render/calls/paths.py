@@ -45,6 +45,8 @@ class Hop:
     failure: str = ""
     status: CallStatus = CallStatus.FINISHED
     """That of the call that needs most attention."""
+    is_partial: bool = False
+    """Whether a gather or join lacks a value here."""
 
     @property
     def brief(self) -> Span:
@@ -52,6 +54,8 @@ class Hop:
         took = duration(self.seconds) if self.seconds is not None else ""
         if self.is_plug:
             return Span(f"{took} wait" if took else "", Tone.WAITING)
+        if self.is_partial and self.status is CallStatus.CANCELLED:
+            return Span("◌ partial", Tone.WARN)
         text, tone = _OUTCOMES[self.status]
         return Span(f"{text} in {took}" if took and self.status in _TIMED else text, tone)
 
@@ -104,6 +108,7 @@ def _with(hop: Hop, call: Call, seconds: float | None) -> Hop:
         if is_first_failure and not hop.is_plug
         else hop.failure,
         status=min(hop.status, call.status, key=list(_OUTCOMES).index),
+        is_partial=hop.is_partial or call.is_omitted,
         failed=hop.failed + (call.status is CallStatus.FAILED),
         seconds=(max(known) if hop.is_plug else sum(known)) if known else None,
         call=call.id if is_first_failure or (slow and not hop.failed) or not hop.call else hop.call,
@@ -118,4 +123,5 @@ def whole(found: Iterable[Hop]) -> str:
     calls = sum(hop.calls for hop in known if not hop.is_plug)
     failed = sum(hop.failed for hop in known if not hop.is_plug)
     suffix = f", {failed:,} failed" if failed else ""
-    return f"{plural(calls, 'call')}{suffix}, ran {duration(worked)}"
+    partial = ", partial" if any(hop.is_partial for hop in known) else ""
+    return f"{plural(calls, 'call')}{suffix}{partial}, ran {duration(worked)}"

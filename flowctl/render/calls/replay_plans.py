@@ -60,7 +60,7 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
 def _warnings(plan: ReplayPlan) -> list[str]:
     return plan.warnings + [
         f"{socket} combined the results of {plural(calls, 'call')} with values that cannot be sent again: "
-        "a join waits for them (flowctl ls joins), and a gather gets each new result alone"
+        "a join waits for them (flowctl ls joins), and a gather omits the new results"
         for socket, calls in plan.joins.items()
     ]
 

@@ -54,8 +54,9 @@ def trace_text(
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
+    partial = ", partial" if row.partial else ""
     head = f"run {row.id}  {printable(tags_text(tags))}".rstrip()
-    return "\n".join([head, *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
+    return "\n".join([head, *lines, f"{plural(row.calls, 'call')}{failed}{partial}{took}"]) + "\n"
 
 
 def _large(result: bytes) -> str:

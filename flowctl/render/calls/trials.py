@@ -80,6 +80,8 @@ def _values(
     if call.failure:
         trace = call.failure.traceback.rstrip("\n").splitlines() or [failure_text(call)]
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
+        if call.is_omitted:
+            tone = Tone.WARN
         yield "failure", [printable(row) for row in trace], tone
     elif result and call.status is CallStatus.FINISHED:
         yield "result", _text(result), Tone.PLAIN

@@ -20,6 +20,7 @@ from flowctl.model.networks.flow import (
     Task,
     Topology,
     join_text,
+    on_failure_text,
     schedule_text,
 )
 from flowctl.model.networks.locks import Lock
@@ -133,7 +134,12 @@ SOCKETS = (
     *attributes("name network"),
     Field("task", lambda socket: socket.spec.task),
     Field("schedule", lambda socket: schedule_text(socket.spec.schedule)),
-    Field("join", lambda socket: join_text(socket.spec), wide=True),
+    Field(
+        "join",
+        lambda socket: join_text(socket.spec, for_json=True),
+        wide=True,
+        text=lambda socket: join_text(socket.spec),
+    ),
     Field(
         "arguments",
         lambda socket: [item.name for item in socket.task.arguments] if socket.task else None,
@@ -170,6 +176,12 @@ PLUGS = (
     Field("route", lambda plug: plug.spec.route, wide=True),
     Field("argument", lambda plug: plug.spec.argument),
     Field("gather", lambda plug: plug.spec.gather, wide=True),
+    Field(
+        "on_failure",
+        lambda plug: plug.spec.on_failure,
+        wide=True,
+        text=lambda plug: on_failure_text(plug.spec) or NOTHING,
+    ),
     Field("delay", lambda plug: plug.spec.delay.text, wide=True),
     Field("queue", wide=True),
 )
@@ -377,10 +389,9 @@ def properties(
     fields: Sequence[Field], thing: object, now: datetime
 ) -> tuple[tuple[str, str], ...]:
     """Return the fields of one object as pairs; those that hold nothing are left out."""
-    pairs = ((field, field.value(thing)) for field in fields)
     shown = (
-        (field.key.removesuffix("_at").replace("_", " "), _property(field, value, now))
-        for field, value in pairs
+        (field.key.removesuffix("_at").replace("_", " "), _property(field, thing, now))
+        for field in fields
     )
     return tuple((key, text) for key, text in shown if text not in ("", NOTHING))
 
@@ -398,7 +409,10 @@ def row_sheet(
     return Sheet(kind, name, properties(fields, thing, now), document, tables)
 
 
-def _property(field: Field, value: object, now: datetime) -> str:
+def _property(field: Field, thing: object, now: datetime) -> str:
+    if field.text:
+        return field.text(thing)
+    value = field.value(thing)
     if isinstance(value, datetime):
         return f"{clock_time(value)} ({age(value, now)})"
     if isinstance(value, Lock):

@@ -46,6 +46,8 @@ class RunProgress:
         self._recorded = 0
         self._active_at = 0.0
         """When a call was last seen to run, to be queued, or to get its record."""
+        self.is_partial = False
+        """Whether the last `check` found that a gather or join continued without a value."""
 
     def check(self) -> ConditionState:
         """Return whether all calls of the run have ended, and no further one will be recorded.
@@ -61,6 +63,8 @@ class RunProgress:
             if not self._is_awaited:
                 raise
             return self._without_record(unrecorded)
+        omitted = next((call for call in found if call.is_omitted), None)
+        self.is_partial = omitted is not None
         if unfinished := self._count_unfinished(found):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
@@ -72,9 +76,9 @@ class RunProgress:
             if now - self._active_at < queued.RECORDED_WITHIN:
                 self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
-        unrun = (call.failure for call in found if call.is_unrun)
+        unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
         return self._done_state(
-            next((why for why in unrun if why and why.type != SKIPPED.type), None)
+            next((why for why in unrun if why and why.type != SKIPPED.type), None), omitted
         )
 
     def _check_consumers(self, names: set[str]) -> None:
@@ -92,9 +96,12 @@ class RunProgress:
             raise unrecorded
         return self._done_state(answer.failure)
 
-    def _done_state(self, failure: Failure | None) -> ConditionState:
+    def _done_state(self, failure: Failure | None, omitted: Call | None = None) -> ConditionState:
+        outcome = "done"
+        if omitted and omitted.failure:
+            outcome = f"partial: {omitted.socket}: {omitted.failure.message}"
         reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
-        return ConditionState(True, f"run {self._name} is done{reason}")
+        return ConditionState(True, f"run {self._name} is {outcome}{reason}")
 
     def _count_unfinished(self, found: Sequence[Call]) -> int:
         sent: defaultdict[str, list[str]] = defaultdict(list)

@@ -87,6 +87,8 @@ class RunResults(Struct, frozen=True, kw_only=True):
     results: dict[str, list[Result]]
     """Results by socket, for sockets without outgoing plugs, in order of arrival."""
     failures: tuple[Call, ...]
+    omitted: tuple[Call, ...] = ()
+    """The calls that make the run partial."""
     undecided: dict[str, int] = {}
     """The number of calls that wait for a decision, by socket."""
     seconds: float
@@ -327,11 +329,13 @@ def read_results(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
     held = control.store.traffic.held.counts(HeldQuery(run_id=run_id, reason=HoldReason.APPROVAL))
+    recorded = control.store.traffic.calls.run(run_id) if count.omitted else []
     return RunResults(
         run_id=run_id,
         count=count,
         results={name: found for name, found in results.items() if found},
         failures=tuple(failures),
+        omitted=tuple(call for call in recorded if call.is_omitted),
         undecided={found.socket.partition(".")[2]: found.count for found in held},
         seconds=seconds,
     )

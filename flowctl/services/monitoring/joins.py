@@ -118,7 +118,8 @@ def _row(
     return JoinRow(
         network=socket.network,
         socket=socket.name,
-        rule=join_text(socket.spec),
+        rule=join_text(socket.spec, for_json=True),
+        rule_text=join_text(socket.spec),
         key=key,
         waiting=waiting,
         missing=tuple(name for name in required if name not in waiting),

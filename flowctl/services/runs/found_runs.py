@@ -86,8 +86,11 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
         yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
+    for call in found:
+        if call.failure and call.is_omitted:
+            yield _place(RunStatus.PARTIAL, call, call.failure.message)
     for call in ended:
-        if call.status is CallStatus.CANCELLED:
+        if call.status is CallStatus.CANCELLED and not call.is_omitted:
             yield _place(RunStatus.CANCELLED, call, _reason(call))
     yield from _next_places(control, found, has_open_calls=bool(waiting))
 

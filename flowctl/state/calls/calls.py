@@ -13,6 +13,7 @@ from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
+from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
@@ -248,6 +249,7 @@ class Calls(Repository):
             fn.SUM(Case(None, [(CallRow.status.in_(ACTIVE), 1)], 0)),
             fn.MIN(fn.COALESCE(*began)),
             fn.MAX(fn.COALESCE(*last)),
+            _count_omitted(),
         )
         return [
             RunRow(
@@ -259,8 +261,9 @@ class Calls(Repository):
                 running=int(running),
                 began_at=None if began_at is None else moment(began_at),
                 seconds=None if None in (began_at, ended_at) else (ended_at - began_at) / 1e6,
+                partial=bool(omitted),
             )
-            for run_id, calls, failed, running, began_at, ended_at in self.database.rows(
+            for run_id, calls, failed, running, began_at, ended_at, omitted in self.database.rows(
                 query.where(mine).group_by(CallRow.run_id)
             )
             if run_id in begins
@@ -270,10 +273,13 @@ class Calls(Repository):
     def run_count(self, run_id: str) -> RunCount:
         """Return the number of calls of a run by socket and status."""
         query = CallRow.select(
-            CallRow.status, fn.COUNT(SQL("*")), fn.COALESCE(fn.SUM(CallRow.outputs), 0)
+            CallRow.status,
+            fn.COUNT(SQL("*")),
+            fn.COALESCE(fn.SUM(CallRow.outputs), 0),
+            _count_omitted(),
         )
         rows = self.database.rows(query.where(CallRow.run_id == run_id).group_by(CallRow.status))
-        count = {status: (int(calls), int(outputs)) for status, calls, outputs in rows}
+        count = {status: (int(calls), int(outputs)) for status, calls, outputs, _ in rows}
         at_rest = [count.get(status, (0, 0)) for status in _AT_REST]
         calls = sum(calls for calls, _ in at_rest)
         return RunCount(
@@ -282,6 +288,7 @@ class Calls(Repository):
             failed=count.get(CallStatus.FAILED, (0, 0))[0],
             running=sum(calls for calls, _ in count.values()) - calls,
             waiting=count.get(CallStatus.WAITING, (0, 0))[0],
+            omitted=sum(int(omitted) for *_, omitted in rows),
         )
 
     @reading
@@ -522,3 +529,9 @@ def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:
 def _mentions(text: str) -> Any:
     """Return the condition that a call's id or error contains this text, ignoring case."""
     return CallRow.id.contains(text) | CallRow.error.contains(text)
+
+
+def _count_omitted() -> Any:
+    """Return the aggregate that counts the calls with `Call.is_omitted`."""
+    is_omitted = (CallRow.status == CallStatus.CANCELLED) & CallRow.error.startswith(f"{OMITTED}:")
+    return fn.SUM(Case(None, [(is_omitted, 1)], 0))

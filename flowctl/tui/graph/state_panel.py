@@ -25,6 +25,7 @@ from flowctl.model.networks.flow import (
     SourceKind,
     Topology,
     join_text,
+    on_failure_text,
     schedule_text,
 )
 from flowctl.model.states import Desired
@@ -281,6 +282,7 @@ def _plug_facts(plug: Plug, live: PlugLive) -> Iterator[tuple[str, Span]]:
     yield "argument", Span(spec.argument)
     yield "delay", Span(spec.delay.text)
     yield "gathers", Span(spec.gather)
+    yield "on failure", Span(on_failure_text(spec))
     yield "limit", Span(plural(live.limit, "message") if live.limit else "")
 
 

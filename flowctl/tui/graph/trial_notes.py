@@ -31,6 +31,7 @@ def summary(trial: Trial) -> Span:
     parts = [
         plural(count_calls(trial.calls), "call"),
         f"{failed} failed" if failed else "",
+        "partial" if trial.partial else "",
         trial.stopped,
     ]
     state = "trial" if trial.ending else "trial running"
@@ -117,16 +118,17 @@ def _outcome(found: Records) -> Span:
     failed, last = failures(found), found[-1]
     if last.call.status is CallStatus.RUNNING:
         return Span(f"● running{f', call {len(found)}' if len(found) > 1 else ''}", Tone.WARN)
-    if len(found) > 1:
+    is_partial = not failed and any(records.call.is_omitted for records in found)
+    if len(found) > 1 and not is_partial:
         text = plural(len(found), "call")
         if failed:
             return Span(f"✗ {len(failed)} of {text}", Tone.BAD)
         return Span(f"✓ {text}", Tone.GOOD)
     if failed:
         return Span(f"✗ {failure_text(last.call)}", Tone.BAD)
-    if last.call.status is CallStatus.FINISHED:
+    if last.call.status is CallStatus.FINISHED and not is_partial:
         return Span(f"✓ {_result_text(last)}", Tone.GOOD)
-    return Span(f"◌ {last.call.status}", Tone.WARN)
+    return Span("◌ partial" if is_partial else f"◌ {last.call.status}", Tone.WARN)
 
 
 def _sent_text(found: Records, results: Mapping[str, Result | None]) -> str:

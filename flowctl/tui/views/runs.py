@@ -141,6 +141,8 @@ class Trace(ListView):
             found.append(Span(f"  {run.failed:,} failed", Tone.BAD))
         if run.running:
             found.append(Span(f"  {run.running:,} running", Tone.WARN))
+        if run.partial:
+            found.append(Span("  partial", Tone.WARN))
         if run.seconds is not None:
             found.append(Span(f"  {duration(run.seconds)}", Tone.NOTE))
         return [*found, *KEY, *self._filter_spans()]

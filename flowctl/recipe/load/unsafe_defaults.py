@@ -1,0 +1,83 @@
+"""Warnings about gathers and joins whose default can give a wrong result. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from flowctl.model.networks.embedding import declared_spec, owner
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.model.networks.naming import links_networks, plug_name
+from flowctl.recipe.load.wiring import reach
+
+
+def gather_warnings(spec: NetworkSpec) -> Iterator[str]:
+    """Yield a warning for each plug that gathers without `on_failure`."""
+    for plug in declared_spec(spec).plugs:
+        if plug.gather and not plug.on_failure:
+            yield _gather_warning(plug, "to the plug")
+    originals = {item.name: item.original for item in spec.processors if item.original}
+    for plug in spec.plugs:
+        if plug.gather and not plug.on_failure:
+            ends = [originals.get(owner(end)) for end in (plug.source, plug.target, plug.gather)]
+            if ends[0] and all(end and end.user == ends[0].user for end in ends):
+                yield _gather_warning(plug, f"to its original in network {ends[0].network}")
+
+
+def _gather_warning(plug: PlugSpec, place: str) -> str:
+    return (
+        f"plug {plug_name(plug)} gathers without `on_failure`: if a value fails, {plug.target} "
+        f"runs with the others; add `on_failure: wait` (or `fail`, `omit`) {place}"
+    )
+
+
+def join_warnings(spec: NetworkSpec) -> Iterator[str]:
+    """Yield a warning for each join without a rule that gets only some of its arguments from one call."""
+    inbound = defaultdict[str, list[PlugSpec]](list)
+    for plug in spec.plugs:
+        inbound[plug.target].append(plug)
+    for processor in spec.processors:
+        for socket in processor.sockets:
+            name = f"{processor.name}.{socket.name}"
+            if socket.join.has_rule:
+                continue
+            arguments = defaultdict[str, list[PlugSpec]](list)
+            for plug in inbound.get(name, ()):
+                if argument := plug_name(plug) if socket.wait_all else plug.argument:
+                    arguments[argument].append(plug)
+            if len(arguments) > 2 and (found := _partial_fork(name, arguments, spec.plugs)):
+                fork, reached = found
+                others = sorted(arguments.keys() - reached)
+                yield (
+                    f"{name} pairs its values in the order of arrival: {fork} leads to "
+                    f"{', '.join(sorted(reached))}, but not to {', '.join(others)}; choose a rule "
+                    "for the socket: `join: {by: FIELD}`, `{by: run}`, `latest` or `zip`"
+                )
+
+
+def _partial_fork(
+    join: str, arguments: Mapping[str, Sequence[PlugSpec]], plugs: Sequence[PlugSpec]
+) -> tuple[str, set[str]] | None:
+    """Return a socket whose branches lead to several arguments, and these, if none before it leads to all."""
+    feeding = defaultdict[str, set[str]](set)
+    for plug in filter(_continues_call, plugs):
+        if plug.source != join and plug.target != join:
+            feeding[plug.target].add(plug.source)
+    reached = defaultdict[str, set[str]](set)
+    for argument, own in arguments.items():
+        for plug in filter(_continues_call, own):
+            for socket in reach(plug.source, feeding):
+                reached[socket].add(argument)
+    whole = {socket for socket, found in reached.items() if len(found) == len(arguments)}
+    before = {socket: reach(socket, feeding) for socket, found in reached.items() if len(found) > 1}
+    forks = [socket for socket in sorted(before) if whole.isdisjoint(before[socket])]
+    if not forks:
+        return None
+    # The last one is where the branches separate.
+    fork = max(forks, key=lambda socket: (len(reached[socket]), len(before[socket])))
+    return fork, reached[fork]
+
+
+def _continues_call(plug: PlugSpec) -> bool:
+    """Return whether the calls behind a plug descend from the call of its source."""
+    return plug.kind is not PlugKind.REQUEST and not links_networks(plug)
