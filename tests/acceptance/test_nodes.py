@@ -444,7 +444,7 @@ def test_joins_gathers_and_canvases_can_be_made_on_the_command_line(cluster: Clu
         net.command("update", "processor", "s", "--size", "9")
         assert net.command("export", "spelt").partition("    concurrency: 0\n")[2] == (
             "    retry: {max: 2, on: [OSError]}\n    sockets:\n"
-            "      all: {task: both, join: {mode: zip, by: run}, wait: all}\n"
+            "      all: {task: both, join: {by: run}, wait: all}\n"
             "      both: {task: both, join: {mode: latest, by: run}}\n      go: go\n      list: go\n"
             "  f:\n    type: funnel\n    steps:\n    - a.go\n    - a.all\n    final: a.list\n"
             "  p:\n    type: pipeline\n    steps:\n    - a.go\n    - '[a.all]'\n"

@@ -11,7 +11,12 @@ from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.load.wiring import reach
 
 
-def gather_warnings(spec: NetworkSpec) -> Iterator[str]:
+def default_warnings(spec: NetworkSpec) -> list[str]:
+    """Return the warnings about gathers, then those about joins; each names its place and the remedy."""
+    return [*_gather_warnings(spec), *_join_warnings(spec)]
+
+
+def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:
     """Yield a warning for each plug that gathers without `on_failure`."""
     for plug in declared_spec(spec).plugs:
         if plug.gather and not plug.on_failure:
@@ -31,7 +36,7 @@ def _gather_warning(plug: PlugSpec, place: str) -> str:
     )
 
 
-def join_warnings(spec: NetworkSpec) -> Iterator[str]:
+def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
     """Yield a warning for each join without a rule that gets only some of its arguments from one call."""
     inbound = defaultdict[str, list[PlugSpec]](list)
     for plug in spec.plugs:

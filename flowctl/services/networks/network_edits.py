@@ -52,7 +52,16 @@ def edit(
     present = since[0] or NetworkSpec(name=network)
     target = validate(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
-    return recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
+    planned = recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
+    return replace(planned, warnings=(*planned.warnings, *_new_warnings(present, target)))
+
+
+def _new_warnings(present: NetworkSpec, target: NetworkSpec) -> list[str]:
+    """Return the warnings about gathers and joins that an edit causes."""
+    from flowctl.recipe.load.unsafe_defaults import default_warnings
+
+    known = default_warnings(present)
+    return [warning for warning in default_warnings(target) if warning not in known]
 
 
 def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:

@@ -359,12 +359,11 @@ def with_affected(control: Control, planned: Plan) -> Plan:
 def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
     from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
-    from flowctl.recipe.load.unsafe_defaults import gather_warnings, join_warnings
+    from flowctl.recipe.load.unsafe_defaults import default_warnings
 
     unfed = unfed_arguments(spec, source_text)
     found = [unfed_text(socket, missing) for socket, missing in unfed.items()]
-    found += gather_warnings(spec)
-    found += join_warnings(spec)
+    found += default_warnings(spec)
     return found + [
         f"{item.name} runs one call at a time: `calls_per_executor` needs a higher `concurrency`"
         for item in spec.processors

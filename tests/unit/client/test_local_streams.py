@@ -62,7 +62,7 @@ def outer(lists: list[list[int]]) -> list[list[int]]:
 
 
 app.plug(counts, numbers)
-app.plug(numbers, inner, gather="tasks.numbers")
+app.plug(numbers, inner, gather=numbers)
 app.plug(inner, outer, gather="tasks.counts")
 app.plug(prices, double)
 app.plug(double, collect, gather="tasks.prices")

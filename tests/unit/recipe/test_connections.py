@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import RecipeError
-from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.model.networks.flow import NetworkSpec, OnFailure, PlugKind, PlugSpec
 from flowctl.recipe.editing.connections import possible_plugs
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.load.validate import validate
@@ -112,7 +112,7 @@ plugs: [a.many -> b.work]
 """)
     found = [plug for plug in possible_plugs(network, "b.work") if plug.target == "c.total"]
     plain = PlugSpec(source="b.work", target="c.total")
-    assert found[:2] == [plain, replace(plain, gather="a.many")]
+    assert found[:2] == [plain, replace(plain, gather="a.many", on_failure=OnFailure.WAIT)]
     gathered = [plug for plug in possible_plugs(network, "b.work") if plug.gather]
     assert [plug.target for plug in gathered] == [
         "c.total",

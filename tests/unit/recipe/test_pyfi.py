@@ -252,3 +252,9 @@ def test_a_task_may_name_its_function_directly(task: str) -> None:
     agents = f"{{a1: {{processors: {{worker: {processor}}}}}}}"
     text = f"network: {{name: old, nodes: {{one: {{hostname: one, agents: {agents}}}}}}}"
     assert "entry: do_work" in convert(text, source="old.yaml").text
+
+
+def test_arguments_are_paired_by_arrival() -> None:
+    spec, _, _ = recipe(BAKERY.replace("resetonexecute: false", "resetonexecute: true"))
+    joins = {socket.name: socket.join for item in spec.processors for socket in item.sockets}
+    assert (joins["pair"], joins["bake"]) == (Join(by_arrival=True), Join())

@@ -33,6 +33,10 @@ def network(join: str = "zip", plug: str = "") -> NetworkSpec:
 @pytest.mark.parametrize(
     ("text", "join"),
     [
+        ("zip", Join(by_arrival=True)),
+        ("{mode: zip, timeout: 1m}", Join(by_arrival=True, timeout=60.0)),
+        ("{timeout: 1m}", Join(timeout=60.0)),
+        ("{mode: zip, by: run}", Join(by_run=True)),
         ("{by: run}", Join(by_run=True)),
         ("{by: RUN, timeout: 1m}", Join(by_run=True, timeout=60.0)),
         ("{by: .run}", Join(field=".run")),

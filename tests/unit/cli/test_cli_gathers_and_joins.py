@@ -1,0 +1,138 @@
+"""The options and warnings of gathers and joins, and how commands show a partial run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import RunCount
+from flowctl.model.calls.messages import OMITTED, Failure
+from flowctl.model.calls.tags import Match, RunStatus
+from flowctl.model.ids import RunId
+from flowctl.model.local_run import Trial
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import CallRecords
+from flowctl.render.calls import paths
+from flowctl.render.calls.found_runs import found_runs
+from flowctl.services.control import Control, open_control
+from flowctl.services.runs import found_runs as search
+from flowctl.tui.graph import trial_notes
+from tests.command import Command
+from tests.stores import NOON, finished_commit
+
+RECIPE = """
+network: shop
+processors:
+  p: {source: {command: cat}, sockets: {split: {}, price: {}, total: {}}}
+plugs:
+  - p.split -> p.price
+  - {from: p.price, to: p.total, gather: p.split}
+"""
+PLUG = "p.price-p.total"
+RUN = "a" * 32
+REASON = "the gather ran without 1 of its values, whose call failed"
+
+
+@pytest.fixture
+def command(tmp_path: Path) -> Command:
+    command = Command(tmp_path / "home")
+    assert (
+        f"warning: plug {PLUG} gathers without" in command.ok("apply", "-", "-y", stdin=RECIPE).err
+    )
+    return command
+
+
+@pytest.fixture
+def control(command: Command, tmp_path: Path) -> Iterator[Control]:
+    with open_control(load({"FLOWCTL_HOME": str(tmp_path / "home")}), name="test") as control:
+        commit = finished_commit(RUN, run_id=RUN, socket="p.split")
+        control.store.traffic.recorder.commit([commit])
+        yield control
+
+
+def record(control: Control, id_: str, status: CallStatus, failure: Failure) -> None:
+    commit = finished_commit(
+        id_, result=None, run_id=RUN, parent=RUN, socket="p.total", status=status, failure=failure
+    )
+    control.store.traffic.recorder.commit([commit])
+
+
+def omit(control: Control) -> None:
+    record(control, "omitted", CallStatus.CANCELLED, Failure(type=OMITTED, message=REASON))
+
+
+def test_on_failure_changes_only_the_choice_and_can_be_undone(command: Command) -> None:
+    before = command.ok("show", "plug", PLUG, "-o", "json").json
+    assert "warning" not in command.ok("update", "plug", PLUG, "--on-failure", "fail").err
+    after = command.ok("show", "plug", PLUG, "-o", "json").json
+    assert (after["id"], after["queue"]) == (before["id"], before["queue"])
+    assert after["spec"] == before["spec"] | {"on_failure": "fail"}
+    assert "on_failure: fail -> (none)" in command("plan", "-", stdin=RECIPE).out
+    command.ok("undo")
+    assert "not set" in command.ok("show", "plug", PLUG).out
+
+
+def test_on_failure_goes_with_its_gather(command: Command) -> None:
+    command.ok("update", "plug", PLUG, "--on-failure", "wait")
+    command.ok("update", "plug", PLUG, "--gather", "")
+    assert "on_failure needs gather" in command("update", "plug", PLUG, "--on-failure", "wait").err
+    assert "gathers without" in command.ok("update", "plug", PLUG, "--gather", "p.split").err
+
+
+def test_zip_is_set_only_by_its_option_and_can_be_removed(command: Command) -> None:
+    for options, written in (
+        (("--join-timeout", "1m", "--by-run"), "{by: run, timeout: 1m}"),
+        (("--any-run",), "{timeout: 1m}"),
+        (("--join", "zip"), "{mode: zip, timeout: 1m}"),
+        (("--join-timeout", "0"), "zip"),
+    ):
+        command.ok("update", "socket", "p.price", *options)
+        assert f"price: {{join: {written}}}" in command.ok("export", "shop").out
+    command.ok("update", "socket", "p.price", "--join", "none")
+    assert "values of one call" in command.ok("show", "socket", "p.price").out
+    assert {item["join"] for item in command.ok("ls", "sockets", "-o", "json").json["items"]} == {
+        "zip"
+    }
+
+
+@pytest.mark.parametrize(
+    "words", [("ls", "runs"), ("show", "run", RUN), ("trace", RUN), ("wait", "run", RUN)]
+)
+def test_commands_show_a_partial_run(
+    command: Command, control: Control, words: tuple[str, ...]
+) -> None:
+    record(control, "other", CallStatus.CANCELLED, Failure(type="cancelled", message="omitted: no"))
+    whole = command.ok(*words)
+    assert "partial" not in whole.out + whole.err
+    omit(control)
+    partial = command.ok(*words)
+    assert "partial" in partial.out + partial.err
+    assert "done" not in partial.out + partial.err
+    assert '"partial": true' in command.ok(*words, "-o", "json").out
+
+
+def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
+    match = Match(run_id=RunId(RUN), network="shop", socket="p.split", at=NOON)
+    omit(control)
+    assert search.describe(control, match).status is RunStatus.PARTIAL
+    record(control, "failed", CallStatus.FAILED, Failure(type="KeyError", message="pot"))
+    found = search.describe(control, match)
+    assert (found.status, found.partial) == (RunStatus.FAILED, True)
+    assert f"partial at p.total: {REASON}" in " ".join(found_runs([found], 1, NOON).rows[0])
+
+
+def test_summaries_and_graphs_show_a_partial_run(control: Control) -> None:
+    omit(control)
+    count = control.store.traffic.calls.run_count(RUN)
+    assert count == RunCount(calls=2, outputs=0, failed=0, running=0, waiting=0, omitted=1)
+    calls = control.store.traffic.calls.run(RUN)
+    (hop,) = paths.hops(calls, sockets=False)
+    assert hop.brief.text == "◌ partial"
+    assert "partial" in paths.whole([hop])
+    trial = Trial(calls=tuple(CallRecords(call, None, None, (), (), ()) for call in calls))
+    assert "partial" in trial_notes.summary(trial).text
+    marks = {item.name: mark.text for item, mark in trial_notes.marks(trial).items()}
+    assert (marks["p"], marks["p.total"]) == ("◌ partial", "◌ partial")
