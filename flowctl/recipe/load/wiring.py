@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.networks.limits import QueueLimits
@@ -39,7 +40,7 @@ def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     _check_repeats(whole, notes)
     _check_queues(spec, placed, notes)
     if not networks:
-        _check_gathers(whole, sockets, notes)
+        _check_gathers(spec, whole, sockets, notes)
     _check_cycles(whole, notes)
     _check_waits(spec, whole, notes)
 
@@ -150,8 +151,13 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
 _RENAME = "give the plug a different `name`"
 
 
-def _check_gathers(placed: Placed, sockets: Mapping[str, None], notes: Notes) -> None:
+def _check_gathers(
+    spec: NetworkSpec, placed: Placed, sockets: Mapping[str, None], notes: Notes
+) -> None:
     feeding = defaultdict[str, set[str]](set)
+    for processor in spec.processors:
+        if processor.canvas:
+            feeding[f"{processor.name}.{COMPLETE}"].add(f"{processor.name}.{START}")
     for _, plug in placed:
         feeding[plug.target].add(plug.source)
     for path, plug in placed:

@@ -18,7 +18,14 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Failure, Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.messages import (
+    INCOMPLETE,
+    Failure,
+    Message,
+    Outgoing,
+    Payload,
+    SendOptions,
+)
 from flowctl.model.calls.replay_plans import repeat_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
@@ -225,6 +232,11 @@ def retry(
     calls = list({call.id: call for call in calls}.values())  # without duplicates
     if calls and all(_is_pattern(call) for call in calls):
         raise _not_in_recipe(calls[0])
+    if calls and all(_type(call) == INCOMPLETE for call in calls):
+        raise Refused(
+            f"call {calls[0].id} failed because a value is missing, and has no input",
+            remedy=f"retry the call that failed before it: flowctl trace {calls[0].id}",
+        )
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
     if edited and calls:
@@ -259,7 +271,10 @@ def _retry(
             for call in held:
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
-        rest = [call for call in reversed(some) if call.id not in letters]
+        # An incomplete gather has no input; it runs when its missing values are retried.
+        rest = [
+            call for call in reversed(some) if call.id not in letters and _type(call) != INCOMPLETE
+        ]
         around = collectors_around(control, socket) if rest else ()
         for call in rest:
             value, due = _input_of(control, call, edited), schedules.due_of(control, call)

@@ -53,7 +53,7 @@ def plug(text):
 def repair(flow, monkeypatch):
     monkeypatch.setenv("REPAIRED", "1")
     control = flow._control
-    replays.retry(control, replays.failures(control, replays.Choice(type="AssertionError")))
+    replays.retry(control, replays.failures(control, replays.Choice()))
     flow.resume()
 
 
