@@ -1,0 +1,147 @@
+"""The course of a simulation, the same for local runs and clusters: send, rest, check, repair, retry, rest, check."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from flowctl.errors import FlowError, RecipeError
+from flowctl.services.control import Control
+from tests.simulation import laws
+from tests.simulation.descent import Unspecified
+from tests.simulation.graph import Flow
+from tests.simulation.interpreter import Interpreter
+from tests.simulation.key_laws import KeyLaws
+from tests.simulation.laws import Violation
+from tests.simulation.recipes import Layout, documents
+from tests.simulation.trial import Observed, Trial, apply
+
+
+@dataclass
+class Outcome:
+    flow: Flow
+    refusal: str = ""
+    """Why `plan` refused the flow."""
+    violations: list[Violation] = field(default_factory=list)
+    unspecified: str = ""
+    """Why a part of the run could not be compared with the interpreter."""
+    lists: list[str] = field(default_factory=list)
+    """The lists that functions received before the first rest, in their order."""
+
+
+class Runtime(Protocol):
+    """A local run or a cluster."""
+
+    control: Control
+    layout: Layout
+    is_local: bool
+
+    def begin(self, trials: Sequence[Trial]) -> None:
+        """Start the trials, and stop their schedules after some periods."""
+
+    def settle(self, trials: Sequence[Trial]) -> None:
+        """Let the trials act until nothing happens any more."""
+
+    def reload(self) -> None:
+        """Wait until the workers have the recipes that were applied last."""
+
+    def rows(self) -> dict[str, int]:
+        """Return `Observed.rows`."""
+
+
+def refusal_of(error: FlowError) -> str:
+    return error.problems[0].message if isinstance(error, RecipeError) else str(error)
+
+
+def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
+    """Run flows that are applied, at the same time."""
+    courses = [_Course(runtime, flow) for flow in flows]
+    trials = [course.trial for course in courses]
+    runtime.begin(trials)
+    runtime.settle(trials)
+    for course in courses:
+        with course.noting_errors():
+            course.trial.cancel_waiting()
+    runtime.settle(trials)
+    for course in courses:
+        course.check_first_rest()
+    going = [course for course in courses if course.continues]
+    if any(course.trial.flow.ending == "unstream" for course in going):
+        apply(runtime.control, documents(list(map(_repaired, flows)), runtime.layout))
+        runtime.reload()
+    for course in going:
+        with course.noting_errors():
+            course.end()
+    if going:
+        runtime.settle(trials)
+    for course in going:
+        course.check_second_rest()
+    return [course.outcome for course in courses]
+
+
+def _repaired(flow: Flow) -> Flow:
+    """Return a flow whose repair may have turned its streams into plain generators."""
+    changed = deepcopy(flow)
+    for node in changed.nodes.values() if flow.ending == "unstream" else ():
+        node.keys.pop("stream", None)
+    return changed
+
+
+class _Course:
+    def __init__(self, runtime: Runtime, flow: Flow) -> None:
+        self.trial = Trial(runtime.control, flow, runtime.layout)
+        self.outcome = Outcome(flow)
+        self.continues = False
+        self._runtime = runtime
+
+    @contextmanager
+    def noting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except FlowError as error:
+            law = f"command failed ({type(error).__name__})"
+            self.outcome.violations.append(Violation(law, traceback.format_exc(limit=-2)))
+
+    def _observe(self) -> Observed:
+        observed = self.trial.observe()
+        observed.rows = self._runtime.rows()
+        return observed
+
+    def check_first_rest(self) -> None:
+        flow, outcome = self.trial.flow, self.outcome
+        self._first = observed = self._observe()
+        outcome.lists = sorted(f"{a.socket} <- {a.lists}" for a in observed.attempts if a.lists)
+        sends = flow.sends
+        if flow.scheduled:
+            sends = sends * len({a.run for a in observed.attempts if a.socket == sends[0].target})
+        self._interpreter = Interpreter(flow, {(a.socket, a.input) for a in observed.attempts})
+        try:
+            expected = self._interpreter.run(sends)
+        except Unspecified as reason:  # only after an expiry
+            outcome.unspecified = str(reason)
+            return
+        outcome.violations += laws.at_rest(self.trial, expected, observed)
+        outcome.violations += KeyLaws(self.trial, observed, is_local=self._runtime.is_local).violations()
+        self.continues = not outcome.violations and (expected.has_losses or flow.ending == "cancel")
+
+    def end(self) -> None:
+        if self.trial.flow.ending == "cancel":
+            self.trial.cancel_runs()
+        else:
+            self.trial.repair_and_retry()
+
+    def check_second_rest(self) -> None:
+        observed = self._observe()
+        if self.trial.flow.ending == "cancel":
+            self.outcome.violations += laws.after_cancellation(self._first, observed)
+            return
+        try:
+            found = laws.at_rest(self.trial, self._interpreter.retry(), observed)
+        except Unspecified as reason:
+            self.outcome.unspecified = str(reason)
+            found = laws.nothing_runs_again(observed)
+        self.outcome.violations += [Violation(f"after retry: {law}", text) for law, text in found]

@@ -1,0 +1,132 @@
+"""Runs flows on a cluster of real daemons. Starting a worker takes a second, so the flows of a round share theirs."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import ACTIVE
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
+from tests.cluster import TIMEOUT, Cluster
+from tests.simulation import course, local
+from tests.simulation.course import Outcome
+from tests.simulation.graph import FAR, HOME, Flow
+from tests.simulation.key_laws import SCHEDULE_PERIODS
+from tests.simulation.recipes import REAL, Layout, documents
+from tests.simulation.trial import Trial, apply
+
+ROUND = 25
+"""Flows that run at the same time."""
+_QUIET = 4.0
+"""Seconds without any work after which flows are at rest; the scheduler passes on decisions and timers within one."""
+_PAUSE = 0.3
+
+
+@contextmanager
+def running_cluster(home: Path, *, state: str = "", broker: str = "") -> Iterator[Cluster]:
+    cluster = Cluster(home, state=state, broker=broker, slots=200)
+    try:
+        yield cluster.start()
+    finally:
+        cluster.stop()
+
+
+def simulate(cluster: Cluster, flows: Sequence[Flow]) -> Iterator[Outcome]:
+    """Yield the outcomes of flows with different seeds, round by round."""
+    accepted = []
+    for flow in flows:
+        if reason := local.refusal(flow):
+            yield Outcome(flow, refusal=reason)
+        else:
+            accepted.append(flow)
+    for start in range(0, len(accepted), ROUND):
+        some = accepted[start : start + ROUND]
+        layout = Layout(cluster.home, REAL, suffix=str(some[0].seed))
+        with cluster.control() as control:
+            runtime = _ClusterRuntime(cluster, control, layout, some)
+            yield from runtime.run()
+
+
+class _ClusterRuntime:
+    is_local = False
+
+    def __init__(
+        self, cluster: Cluster, control: Control, layout: Layout, flows: Sequence[Flow]
+    ) -> None:
+        self.control = control
+        self.layout = layout
+        self._cluster = cluster
+        self._flows = flows
+        self._recipes = documents(flows, layout)
+        self._networks = [n for n in map(layout.network, (HOME, FAR)) if n in self._recipes]
+
+    def run(self) -> list[Outcome]:
+        apply(self.control, self._recipes)
+        self._stop([name for name in self._recipes if name not in self._networks])
+        self.reload()
+        outcomes = course.run(self, self._flows)
+        self._stop(self._networks)
+        return outcomes
+
+    def _stop(self, networks: Sequence[str]) -> None:
+        for network in networks:
+            self._cluster.flowctl("stop", "network", network)
+
+    def reload(self) -> None:
+        for network in self._networks:
+            self._cluster.flowctl("wait", "network", network, "--timeout", f"{TIMEOUT:.0f}s")
+
+    def begin(self, trials: Sequence[Trial]) -> None:
+        scheduled = [trial for trial in trials if trial.flow.scheduled]
+        for trial in trials:
+            trial.start()
+        end = time.monotonic() + SCHEDULE_PERIODS * REAL["period"]
+        while scheduled and time.monotonic() < end:
+            self._act(trials)
+        for trial in scheduled:
+            trial.stop_schedule()
+
+    def _act(self, trials: Sequence[Trial]) -> bool:
+        threading.Event().wait(_PAUSE)
+        return any([trial.act() for trial in trials])  # noqa: C419 - all must act
+
+    def settle(self, trials: Sequence[Trial]) -> None:
+        deadline = time.monotonic() + 2 * TIMEOUT
+        busy_at = time.monotonic()
+        size = 0
+        while time.monotonic() - busy_at < _QUIET:
+            has_acted = self._act(trials)
+            before = size
+            size = sum(t.ledger.path.stat().st_size for t in trials if t.ledger.path.exists())
+            work = self._work(trials)
+            if has_acted or size != before or work:
+                busy_at = time.monotonic()
+            if busy_at > deadline:
+                raise TimeoutError(f"the flows of {self._networks[0]} do not come to rest: {work}")
+
+    def _work(self, trials: Sequence[Trial]) -> list[str]:
+        """Return what is queued, runs, or waits for a time."""
+        control = self.control
+        found: list[str] = []
+        for network in self._networks:
+            own = waits.list_waits(control, network, groups=0)
+            for trial in trials:
+                trial.note_waits(own)
+            found += [wait.name for wait in own if wait.reason != "join" or wait.due_at]
+            active = calls.page(control, CallFilter(network=network, status=ACTIVE))[0]
+            found += [f"{call.socket}: {call.status}" for call in active]
+            flows = control.store.flows
+            queues = {item.queue for item in (*flows.sockets(network), *flows.plugs(network))}
+            depths = control.broker.depth(name for name in queues if not name.endswith(DEAD))
+            found += [name for name, depth in depths.items() if depth.ready]
+        return found
+
+    def rows(self) -> dict[str, int]:
+        return {}

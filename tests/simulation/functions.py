@@ -1,0 +1,165 @@
+"""The functions of generated flows, as they run in executors. Each attempt appends a line to the ledger of its flow."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from tests.simulation import values
+from tests.simulation.graph import Node
+from tests.simulation.values import Arguments
+
+_WORK = 0.01
+"""Seconds that a function takes on real daemons, so that calls can overlap."""
+
+
+class DrawnError(Exception):
+    """A failure that the flow has drawn."""
+
+
+class StepError(DrawnError):
+    """That of a step of a canvas."""
+
+
+@dataclass
+class Surroundings:
+    """What a local run replaces."""
+
+    now: Callable[[], float] = time.time
+    work: Callable[[], None] = lambda: time.sleep(_WORK)
+    stall: Callable[[], None] = lambda: None
+
+
+surroundings = Surroundings()
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """A line of the ledger."""
+
+    socket: str
+    input: str
+    lists: dict[str, list[str]]
+    """The arguments that are lists, in their order."""
+    outputs: list[str]
+    part: str | None
+    succeeded: bool
+    call: str
+    run: str
+    start: float
+    end: float
+    batch: int
+
+
+class Ledger:
+    """The file in which the functions of one flow record their attempts."""
+
+    def __init__(self, path: str | Path) -> None:
+        self.path = Path(path)
+        self.repair_mark = self.path.with_suffix(".repaired")
+
+    def append(self, attempt: Attempt) -> None:
+        with self.path.open("ab", buffering=0) as file:
+            file.write(json.dumps(vars(attempt)).encode() + b"\n")
+
+    def read(self) -> list[Attempt]:
+        lines = self.path.read_text().splitlines() if self.path.exists() else []
+        return [Attempt(**json.loads(line)) for line in lines]
+
+
+class Function:
+    """The behaviour of one node. Generated modules call the method with the name of its kind."""
+
+    def __init__(self, ledger: str, **fields: Any) -> None:
+        self._ledger = Ledger(ledger)
+        self._node = Node(**fields)
+
+    def task(self, context: Any, arguments: Arguments, batch: int = 1) -> Any:
+        output = values.result(self._node, arguments)
+        self._attempt(context, arguments, [output], batch)
+        return output
+
+    def batch(self, contexts: list[Any], inputs: list[Any]) -> list[Any]:
+        results: list[Any] = []
+        for context, value in zip(contexts, inputs, strict=True):
+            try:
+                results.append(self.task(context, {"x": value}, len(inputs)))
+            except DrawnError as error:
+                results.append(error)
+        return results
+
+    def generator(self, context: Any, arguments: Arguments) -> Iterator[Any]:
+        outputs = values.yielded(self._node, arguments)
+        start = surroundings.now()
+        if self._fails(context, arguments):
+            outputs = outputs[: self._node.fails_after]
+        yield from outputs
+        self._attempt(context, arguments, outputs, start=start)
+
+    def listing(self, context: Any, arguments: Arguments) -> Any:
+        self._attempt(context, arguments, [])
+        return values.yielded(self._node, arguments)
+
+    def chooser(self, context: Any, arguments: Arguments, routes: dict[str, bool]) -> Any:
+        output = self.task(context, arguments)
+        for name in routes:
+            routes[name] = name.rpartition("-")[2] in values.choose(self._node.table, arguments)
+        return output
+
+    def gate(self, context: Any, arguments: Arguments) -> bool:
+        self._attempt(context, arguments, [])
+        return values.passes(self._node, arguments["x"])
+
+    def route(self, context: Any, arguments: Arguments, name: str) -> bool:
+        if name == "a":
+            self._attempt(context, arguments, [])
+        return name in values.choose(self._node.table, arguments)
+
+    def _fails(self, context: Any, arguments: Arguments) -> bool:
+        failure = values.choose(self._node.failures, arguments)
+        if failure == "broken":
+            return not self._ledger.repair_mark.exists()
+        return failure == "once" and context.attempt == 1
+
+    def _attempt(
+        self,
+        context: Any,
+        arguments: Arguments,
+        outputs: list[Any],
+        batch: int = 1,
+        start: float | None = None,
+    ) -> None:
+        start = surroundings.now() if start is None else start
+        fails = self._fails(context, arguments)
+        surroundings.work()
+        attempt = Attempt(
+            socket=self._node.name,
+            input=values.input_text(arguments),
+            lists={
+                name: list(map(values.text, value))
+                for name, value in arguments.items()
+                if isinstance(value, list)
+            },
+            outputs=list(map(values.text, outputs)),
+            part=values.field_of(arguments.get("x"), "part"),
+            succeeded=not fails,
+            call=context.call_id,
+            run=context.run_id,
+            start=start,
+            end=surroundings.now(),
+            batch=batch,
+        )
+        self._ledger.append(attempt)
+        if self._node.stalls:
+            surroundings.stall()
+        if fails:
+            raise (StepError if self._node.is_step else DrawnError)(attempt.input)
+
+
+def given(**arguments: Any) -> Arguments:
+    """Return the arguments without the optional ones that were omitted."""
+    return {name: value for name, value in arguments.items() if value is not None}

@@ -1,0 +1,127 @@
+"""A generated flow: sockets, plugs and sends. It imports nothing of flowctl."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Any
+
+HOME, FAR, INNER = "home", "far", "inner"
+"""The network that receives the sends, one behind plugs between networks, and one that is used as a processor."""
+
+
+@dataclass
+class Node:
+    """A socket and what its function does. A table has the choice for each input; see `values.choose`."""
+
+    name: str
+    kind: str = "task"
+    """task, generator, listing, chooser, gate, router, schema, approval, or a type of canvas."""
+    network: str = HOME
+    processor: str = "plain"
+    """For functions, one of `recipes.PROCESSORS`."""
+    keys: dict[str, Any] = field(default_factory=dict)
+    """Recipe keys of the socket. Durations are names in `recipes.Durations`."""
+    parameters: tuple[str, ...] = ("x",)
+    optional: tuple[str, ...] = ()
+    table: tuple[Any, ...] = ()
+    """Numbers of values, names of routes, verdicts of an approval, or whether a gate or schema passes."""
+    failures: tuple[str, ...] = ()
+    """A table of "", "once" (the first attempt fails) and "broken" (all fail until the repair)."""
+    fails_after: int = 0
+    """The number of values that a generator yields before it fails."""
+    padding: int = 0
+    """Characters that are added to each output."""
+    lap: str = ""
+    """In a loop, "count" for its first socket and "test" for the gate that repeats it."""
+    cancels: str = ""
+    """The calls that a person cancels: "delayed" ones, or those "waiting" in the join at rest."""
+    stalls: bool = False
+    """Whether all workers of a local run pause after its first call, so that messages expire."""
+    steps: tuple[str, ...] = ()
+    """The sockets of a canvas; the last of a funnel is `final`."""
+    canvas_keys: dict[str, Any] = field(default_factory=dict)
+    is_step: bool = False
+
+    @property
+    def is_stream(self) -> bool:
+        return bool(self.keys.get("stream"))
+
+    @property
+    def join(self) -> dict[str, Any]:
+        """The key `join` in its long form."""
+        rule = self.keys.get("join", {})
+        return {"mode": rule} if isinstance(rule, str) else rule
+
+
+@dataclass(eq=False)
+class Plug:
+    """A plug, or with `on="send"` a send inside the function of its source."""
+
+    source: str
+    target: str
+    on: str = "result"
+    route: str = ""
+    argument: str = ""
+    """With `wait: all`, the parameter that the name of the plug selects."""
+    gather: str = ""
+    keys: dict[str, Any] = field(default_factory=dict)
+
+
+@dataclass
+class Send:
+    """The start of a run."""
+
+    target: str
+    number: int
+    form: str = "plain"
+    """plain, named, typed (as a task sends it), optional (with a further argument), or twice (with one key)."""
+    padding: int = 0
+    priority: str = ""
+    expires: bool = False
+    is_delayed: bool = False
+
+
+@dataclass
+class Flow:
+    """The nodes are in the order of their plugs, except for those with `allow_cycle`."""
+
+    seed: int
+    nodes: dict[str, Node] = field(default_factory=dict)
+    plugs: list[Plug] = field(default_factory=list)
+    sends: list[Send] = field(default_factory=list)
+    ending: str = "retry"
+    """What follows the first rest: "retry" after a repair, "cancel" of all runs, or "unstream" and a retry."""
+
+    def leaving(self, name: str, *outcomes: str) -> list[Plug]:
+        """Return the plugs from a socket, all or those for some outcomes."""
+        return [p for p in self.plugs if p.source == name and (not outcomes or p.on in outcomes)]
+
+    def entering(self, name: str) -> list[Plug]:
+        return [plug for plug in self.plugs if plug.target == name]
+
+    def is_link(self, plug: Plug) -> bool:
+        """Return whether a plug connects two running networks."""
+        return (self.nodes[plug.source].network == FAR) != (self.nodes[plug.target].network == FAR)
+
+    def keeps_descent(self, plug: Plug) -> bool:
+        """Return whether the messages of a plug belong to the positions, gathers and joins of their sender."""
+        return plug.on not in ("send", "request") and not self.is_link(plug)
+
+    def reach(self, first: Iterable[Plug], last: Iterable[Plug] = ()) -> set[Plug]:
+        """Return these plugs and those that their descendants can take, not continuing behind `last`."""
+        found: set[Plug] = set()
+        ends = set(last)
+        waiting = list(first)
+        while waiting:
+            plug = waiting.pop()
+            if plug not in found and self.keeps_descent(plug):
+                found.add(plug)
+                if plug not in ends:
+                    waiting += self.leaving(plug.target)
+        return found
+
+    @property
+    def scheduled(self) -> Node | None:
+        """The socket with a schedule."""
+        return next((n for n in self.nodes.values() if {"every", "cron"} & n.keys.keys()), None)

@@ -1,0 +1,561 @@
+"""docs/reference/flows.md as a program. It shares no code with flowctl.
+
+Calls run at once. Gathers, joins and debounces collect their values, and are decided in the order of the plugs, when
+all that comes before them is at rest. `Unspecified` is raised where the page allows several results.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from copy import copy
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from tests.simulation import values
+from tests.simulation.descent import (
+    FAILED,
+    Call,
+    Descent,
+    Forks,
+    Gathered,
+    Message,
+    Step,
+    Unspecified,
+    is_within,
+    merged,
+    pair,
+    position,
+)
+from tests.simulation.graph import Flow, Node, Plug, Send
+from tests.simulation.values import Arguments
+
+MOST_CALLS = 120
+"""Larger flows take too long."""
+_STEP_FAILED = object()
+
+
+class Choice(NamedTuple):
+    """Calls of a last socket that depend on the order of arrival: their number, and the inputs that they can have."""
+
+    socket: str
+    inputs: frozenset[str]
+    least: int
+    most: int
+
+
+@dataclass
+class Expected:
+    """The state of a flow at rest."""
+
+    ledger: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and input of each function that succeeded."""
+    lists: list[tuple[str, Arguments]] = field(default_factory=list)
+    """The calls that received a list."""
+    choices: list[Choice] = field(default_factory=list)
+    failures: Counter[tuple[str, str]] = field(default_factory=Counter)
+    """The socket and type of each call that has failed so far."""
+    partial: set[int] = field(default_factory=set)
+    """The runs in which a gather omitted a value."""
+    has_losses: bool = False
+    """Whether a call has failed or was cancelled."""
+    must_wait: set[str] = field(default_factory=set)
+    may_wait: set[str] = field(default_factory=set)
+    """Sockets with a gather or join that has not ended, also one that holds no value."""
+
+
+@dataclass(eq=False)
+class Collector:
+    """A gather for one call of its generator, or a join for one fork or key."""
+
+    node: Node
+    scope: Step | None
+    plug: Plug | None = None
+    """That of a gather."""
+    arrived: dict[str, list[Message]] = field(default_factory=lambda: defaultdict(list))
+    verdicts: list[tuple[str, Call | None]] = field(default_factory=list)
+    """For each lost call: wait, fail, omit, skip or handled; and the call if it can be retried."""
+    state: str = "open"
+    """open, failed or ended."""
+
+    def has(self, *verdicts: str) -> bool:
+        return any(verdict in verdicts for verdict, _ in self.verdicts)
+
+    def messages(self) -> list[Message]:
+        return [message for own in self.arrived.values() for message in own]
+
+
+class Interpreter:
+    """Runs one flow. `started` has the calls that did not expire, as socket and input; None if none expired."""
+
+    def __init__(self, flow: Flow, started: set[tuple[str, str]] | None = None) -> None:
+        self._flow = flow
+        self._started = started
+        self._forks = Forks(flow)
+        self._expected = Expected()
+        self._collectors: dict[Any, Collector] = {}
+        self._debounced: dict[str, list[Call]] = defaultdict(list)
+        self._failed: list[Call] = []
+        self._is_repaired = False
+        self._open_retry = ""
+        """Why the result of a retry is unspecified."""
+        self._calls = 0
+
+    def run(self, sends: Sequence[Send]) -> Expected:
+        """Return the state after some sends."""
+        for run, send in enumerate(sends):
+            node = self._flow.nodes[send.target]
+            arguments = {"x": values.first_value(send.number, send.padding)}
+            if send.form == "optional":
+                arguments["extra"] = True
+            self._admit(
+                Call(node, arguments, (), run), can_expire=send.expires or _has_ttl(node.keys)
+            )
+        return self._rest()
+
+    def retry(self) -> Expected:
+        """Return the state after a repair and `flowctl errors retry --all`."""
+        self._is_repaired = True
+        for collector in self._collectors.values():
+            if collector.state != "ended" and collector.has("omit", "skip", "handled"):
+                self._open_retry = "a retried value races with the end of what did not wait for it"
+            collector.verdicts = [item for item in collector.verdicts if item[1] is None]
+        if self._open_retry:
+            raise Unspecified(self._open_retry)
+        failed, self._failed = self._failed, []
+        for call in failed:
+            self._call(call)
+        return self._rest()
+
+    def _rest(self) -> Expected:
+        for node in self._flow.nodes.values():
+            for collector in self._open(node):
+                if collector.plug:
+                    self._decide_gather(collector)
+            for collector in self._open(node):
+                if not collector.plug:
+                    self._decide_join(collector)
+            self._decide_debounce(node)
+        found = Expected(**{name: copy(value) for name, value in vars(self._expected).items()})
+        for collector in self._open():
+            found.may_wait.add(collector.node.name)
+            if collector.state == "open" and collector.messages():
+                found.must_wait.add(collector.node.name)
+        return found
+
+    def _open(self, node: Node | None = None) -> list[Collector]:
+        found = (item for item in self._collectors.values() if item.state != "ended")
+        return [item for item in found if node is None or item.node is node]
+
+    # Calls, runs and positions
+
+    def _send(self, call: Call, on: str, value: Any, index: int | None = None) -> None:
+        """Send an output over the plugs for an outcome."""
+        descent = (*call.descent, Step(call, index))
+        routes = {""}
+        if call.node.kind in ("router", "chooser") and on == "result":
+            routes = set(values.choose(call.node.table, call.arguments)) or {"unmatched"}
+        for plug in self._flow.leaving(call.node.name, on):
+            if plug.route in routes:
+                kept = descent if self._flow.keeps_descent(plug) else ()
+                self._deliver(plug, Message(value, kept, call.run))
+
+    def _deliver(self, plug: Plug, message: Message) -> None:
+        node = self._flow.nodes[plug.target]
+        if plug.gather:
+            self._arrive_at_gather(plug, message)
+        elif plug.argument:
+            self._arrive_at_join(node, plug.argument, message)
+        elif node.cancels == "delayed" and "delay" in plug.keys:
+            self._lose(_call_of(node, {"x": message}), "cancelled")
+        else:
+            self._admit(_call_of(node, {"x": message}), can_expire=_has_ttl(plug.keys))
+
+    def _admit(self, call: Call, *, can_expire: bool = False) -> None:
+        entry = (call.node.name, values.input_text(call.arguments))
+        has_expired = self._started is not None and entry not in self._started
+        if can_expire and has_expired and not self._is_repaired:
+            self._fail(call, "expired")
+        elif "debounce" in call.node.keys and not self._gathers_behind(call.node, call.descent):
+            self._debounced[call.node.name].append(call)
+        else:
+            self._call(call)
+
+    def _call(self, call: Call) -> None:
+        self._calls += 1
+        if self._calls > MOST_CALLS:
+            raise Unspecified("too many calls")
+        node, arguments = call.node, call.arguments
+        if node.steps:
+            self._call_canvas(call)
+        elif node.kind == "approval":
+            self._call_approval(call)
+        elif node.kind == "generator":
+            self._call_generator(call)
+        elif node.kind == "schema":
+            if values.field_of(arguments["x"], "part") == "p1":
+                self._fail(call, "schema", is_final=True)
+            else:
+                self._send(call, "result", arguments["x"])
+        elif not self._succeeds(node, arguments):
+            self._fail(call, "DrawnError")
+        elif node.kind in ("gate", "router"):
+            passes = node.kind == "router" or values.passes(node, arguments["x"])
+            self._send(call, "result" if passes else "reject", arguments["x"])
+        else:
+            self._send(call, "result", _output(node, arguments))
+            self._send(call, "send", _output(node, arguments))
+
+    def _succeeds(self, node: Node, arguments: Arguments) -> bool:
+        """Run a function with all its attempts."""
+        if values.choose(node.failures, arguments) == "broken" and not self._is_repaired:
+            return False
+        self._expected.ledger[node.name, values.input_text(arguments)] += 1
+        if any(isinstance(value, list) for value in arguments.values()):
+            self._expected.lists.append((node.name, arguments))
+        return True
+
+    def _call_generator(self, call: Call) -> None:
+        node = call.node
+        outputs = values.yielded(node, call.arguments)
+        succeeds = self._succeeds(node, call.arguments)
+        if succeeds or node.is_stream:
+            for plug in self._flow.plugs:
+                if plug.gather == node.name:
+                    self._gather(plug, call)
+            end = len(outputs) if succeeds else min(node.fails_after, len(outputs))
+            for index in range(call.passed, end):
+                self._send(call, "result", outputs[index], index)
+            call.passed = end
+        if not succeeds:
+            self._fail(call, "DrawnError")
+
+    def _call_approval(self, call: Call) -> None:
+        value = call.arguments["x"]
+        self._send(call, "request", {"value": value})
+        verdict = values.verdict(call.node, value, is_repaired=self._is_repaired)
+        if verdict == "approve":
+            self._send(call, "result", value)
+        elif verdict == "reject":
+            self._send(call, "reject", {"value": value, "by": ""})
+        elif verdict == "cancel":
+            self._lose(call, "cancelled")
+        else:
+            self._fail(call, "timeout")
+
+    def _call_canvas(self, call: Call) -> None:
+        node, value = call.node, call.arguments["x"]
+        if node.kind == "pipeline":
+            for name in node.steps:
+                value = self._step(call, name, value)
+        elif node.kind == "segment":
+            if not isinstance(value, list) or isinstance(value, Gathered):
+                raise Unspecified("a segment of what is no list with one order")
+            size = node.canvas_keys["size"]
+            chunks = [value[start : start + size] for start in range(0, len(value), size)]
+            value = self._branches(call, [(node.steps[0], chunk) for chunk in chunks])
+        elif node.kind == "parallel":
+            value = self._branches(call, [(name, value) for name in node.steps])
+        else:
+            value = self._branches(call, [(name, value) for name in node.steps[:-1]])
+            value = self._step(call, node.steps[-1], value)
+        if value is _STEP_FAILED:
+            self._fail(call, "StepError")
+        else:
+            self._send(call, "result", value)
+
+    def _branches(self, call: Call, branches: list[tuple[str, Any]]) -> Any:
+        results = [self._step(call, *branch, at) for at, branch in enumerate(branches)]
+        if all(item is not _STEP_FAILED for item in results):
+            return results
+        if call.node.canvas_keys.get("errors") != "keep":
+            return _STEP_FAILED
+        self._open_retry = "a retry of a step whose failure was kept"
+        return [_description("StepError", {}) if r is _STEP_FAILED else r for r in results]
+
+    def _step(self, call: Call, name: str, value: Any, branch: int = 0) -> Any:
+        node = self._flow.nodes[name]
+        if (name, branch) not in call.results:
+            if value is _STEP_FAILED:
+                return value
+            if not self._succeeds(node, {"x": value}):
+                self._expected.failures[name, "StepError"] += 1
+                self._expected.has_losses = True
+                return _STEP_FAILED
+            call.results[name, branch] = _output(node, {"x": value})
+        return call.results[name, branch]
+
+    def _decide_debounce(self, node: Node) -> None:
+        partitions: dict[Any, list[Call]] = defaultdict(list)
+        by = node.keys.get("debounce", {}).get("by")
+        for call in self._debounced.pop(node.name, ()):
+            part = values.field_of(call.arguments["x"], by) if by else ""
+            partitions[call if part is None else part].append(call)
+        for calls in partitions.values():
+            if len(calls) == 1:
+                self._call(calls[0])
+            else:
+                most = 1 if self._arrive_together(node) else len(calls)
+                self._choose(node, [call.arguments for call in calls], 1, most)
+
+    def _arrive_together(self, node: Node) -> bool:
+        """Return whether nothing else in the flow takes as long as the wait of a debounce."""
+        return not self._is_repaired and not any(
+            "debounce" in other.keys or "timeout" in other.join or other.cancels == "waiting"
+            for other in self._flow.nodes.values()
+            if other is not node
+        )
+
+    def _choose(self, node: Node, inputs: list[Arguments], least: int, most: int) -> None:
+        if self._flow.leaving(node.name) or node.failures or node.kind != "task":
+            raise Unspecified("what follows depends on the order of arrival")
+        texts = frozenset(map(values.input_text, inputs))
+        self._expected.choices.append(Choice(node.name, texts, least, most))
+
+    # Gathers
+
+    def _gather(self, plug: Plug, generator: Call) -> Collector:
+        new = Collector(self._flow.nodes[plug.target], Step(generator), plug)
+        return self._collectors.setdefault((plug, generator), new)
+
+    def _arrive_at_gather(self, plug: Plug, message: Message) -> None:
+        steps = [step for step in message.descent if step.call.node.name == plug.gather]
+        if not steps:
+            if self._flow.leaving(plug.target, "error") or self._flow.reach([plug]) != {plug}:
+                raise Unspecified("what follows a malformed value at a gather")
+            self._expected.failures[plug.target, "malformed"] += 1
+            self._expected.has_losses = True
+        elif len(steps) > 1 or steps[0].index in (None, FAILED):
+            raise Unspecified("a value descends from the generator, but has not one position")
+        else:
+            self._gather(plug, steps[0].call).arrived[""].append(message)
+
+    def _decide_gather(self, gather: Collector) -> None:
+        assert gather.plug
+        assert gather.scope
+        generator = gather.scope.call
+        messages = gather.messages()
+        found = Gathered(message.value for message in messages)
+        found.positions = [position(message.descent, gather.scope) for message in messages]
+        message = Message(found, (*generator.descent, gather.scope), generator.run)
+        if gather.has("fail"):
+            if gather.state == "open":
+                gather.state = "failed"
+                self._fail_gather(gather, _call_of(gather.node, {"x": message}))
+        elif not gather.has("wait") and not self._is_held_back(gather):
+            gather.state = "ended"
+            if gather.has("omit"):
+                self._expected.partial.add(generator.run)
+            if gather.plug.argument:
+                self._arrive_at_join(gather.node, gather.plug.argument, message)
+            else:
+                self._admit(_call_of(gather.node, {"x": message}))
+
+    def _fail_gather(self, gather: Collector, call: Call) -> None:
+        errors = self._flow.leaving(gather.node.name, "error")
+        if any(plug.gather or plug.argument for plug in self._flow.reach(errors)):
+            raise Unspecified("a failed gather both holds back others and is handled there")
+        if errors and any(lost is None for _, lost in gather.verdicts):
+            self._open_retry = "a retry of a gather that cannot become complete"
+        self._expected.failures[gather.node.name, "incomplete"] += 1
+        self._send(call, "error", _description("incomplete", {}), FAILED)
+
+    def _is_held_back(self, collector: Collector) -> bool:
+        """Return whether something that descends from its scope waits, and can still reach it."""
+        assert collector.scope
+        own = {collector.plug} if collector.plug else set(self._flow.entering(collector.node.name))
+        for other in self._open():
+            if other is collector:
+                continue
+            if other.plug and other.scope:
+                descents = [(*other.scope.call.descent, other.scope)]
+                reached = self._flow.reach([other.plug])
+            else:
+                descents = [message.descent for message in other.messages()]
+                reached = self._flow.reach(self._flow.leaving(other.node.name))
+            if own & reached and any(is_within(item, collector.scope) for item in descents):
+                return True
+        return False
+
+    # Joins
+
+    def _join(self, node: Node, fork: Step | None, key: Any = None) -> Collector:
+        return self._collectors.setdefault((node.name, fork, key), Collector(node, fork))
+
+    def _arrive_at_join(self, node: Node, argument: str, message: Message) -> None:
+        fork = self._forks.find(node, message.descent)
+        by = node.join.get("by")
+        key = None
+        if by == "run" and not fork:
+            key = message.run
+        elif by and not fork:
+            key = values.field_of(message.value, by)
+            if key is None:
+                raise Unspecified("a value without the field of its join")
+        self._join(node, fork, key).arrived[argument].append(message)
+
+    def _decide_join(self, join: Collector) -> None:
+        if join.scope is None:
+            self._pair_by_arrival(join)
+        elif join.has("skip"):
+            join.state = "ended"
+        elif not join.has("wait") and not self._is_held_back(join):
+            join.state = "ended"
+            calls, incomplete = pair(join.node, join.scope, join.arrived)
+            for messages in calls:
+                self._admit(_call_of(join.node, messages))
+            for message in incomplete:
+                self._fail(_call_of(join.node, {"x": message}), "incomplete", is_final=True)
+        if join.state == "open":
+            self._end_wait(join)
+
+    def _pair_by_arrival(self, join: Collector) -> None:
+        node, arrived = join.node, join.arrived
+        is_latest = node.join.get("mode") == "latest"
+        required = [name for name in node.parameters if name not in node.optional]
+        counts = [len(arrived.get(name, ())) for name in required]
+        if any(name in arrived for name in node.optional):
+            raise Unspecified("an optional value races with the required ones")
+        if not min(counts):
+            return
+        if is_latest:
+            self._open_retry = "a retry that may reach a join of the latest values"
+            self._expected.may_wait.add(node.name)
+            if any(p.gather or p.argument for p in self._flow.reach(self._flow.leaving(node.name))):
+                raise Unspecified("whether the latest values hold back what is behind them")
+        if max(counts) == 1:
+            self._admit(_call_of(node, {name: arrived[name][0] for name in required}))
+        else:
+            most = sum(counts) - len(counts) + 1 if is_latest else min(counts)
+            self._choose(node, list(_combinations(arrived, required)), 1 if is_latest else most, most)
+            if len(set(counts)) > 1 and not is_latest:
+                if "timeout" in node.join or node.cancels:
+                    raise Unspecified("which values are left in a join")
+                self._open_retry = "which values are left in a join"
+                self._expected.must_wait.add(node.name)
+                self._expected.may_wait.add(node.name)
+        del self._collectors[next(key for key, item in self._collectors.items() if item is join)]
+        join.state = "ended"
+
+    def _end_wait(self, join: Collector) -> None:
+        """End the values of a join by its timeout, or as a person cancels them."""
+        is_cancelled = join.node.cancels == "waiting" and not self._is_repaired
+        messages = join.messages()
+        if not messages or not (is_cancelled or "timeout" in join.node.join):
+            return
+        join.arrived.clear()
+        if join.scope:
+            join.state = "ended"
+        for message in messages:
+            call = _call_of(join.node, {"x": message})
+            if is_cancelled:
+                self._lose(call, "cancelled")
+            else:
+                self._open_retry = "a retried value races with the timeout of its join"
+                self._fail(call, "join_timeout", is_final=True)
+
+    # Failure, cancellation and expiry
+
+    def _fail(self, call: Call, kind: str, *, is_final: bool = False) -> None:
+        """Fail a call; if `is_final`, a retry fails again."""
+        self._expected.failures[call.node.name, kind] += 1
+        if not is_final:
+            self._failed.append(call)
+        elif self._flow.leaving(call.node.name, "error"):
+            self._open_retry = "a retry that fails again, over an error plug"
+        self._lose(call, "final" if is_final else "failed")
+        self._send(call, "error", _description(kind, call.arguments), FAILED)
+
+    def _lose(self, call: Call, end: str) -> None:
+        """Tell the gathers and joins behind a call that it has failed or was cancelled."""
+        self._expected.has_losses = True
+        flow, node = self._flow, call.node
+        descent = (*call.descent, Step(call)) if node.is_stream else call.descent
+        handled = set() if end == "cancelled" else flow.reach(flow.leaving(node.name, "error"))
+        verdicts: dict[Collector, str] = {}
+        for gather in self._gathers_behind(node, descent):
+            assert gather.plug
+            default = "wait" if gather.scope == Step(call) else "omit"
+            verdict = gather.plug.keys.get("on_failure", default)
+            if end == "cancelled" and verdict == "wait":
+                verdict = "fail"
+            verdicts[gather] = "handled" if gather.plug in handled else verdict
+        levels = {gather.scope for gather, verdict in verdicts.items() if verdict != "handled"}
+        if len(levels) > 1 and {"wait", "fail"} & set(verdicts.values()):
+            if end == "cancelled":
+                raise Unspecified("a cancellation before an inner and an outer gather")
+            verdicts = {g: "wait" if v == "omit" else v for g, v in verdicts.items()}
+        gathers = dict(verdicts)
+        for plug in self._plugs_behind(node, descent):
+            target = flow.nodes[plug.target]
+            if not plug.argument or any(plug is gather.plug for gather in gathers):
+                continue
+            if fork := self._forks.find(target, descent):
+                join = self._join(target, fork)
+                if any(other.target == target.name for other in handled):
+                    verdicts[join] = "handled"
+                else:
+                    verdicts[join] = self._verdict_of_join(join, descent, end, gathers)
+        for collector, verdict in verdicts.items():
+            collector.verdicts.append((verdict, call if end == "failed" else None))
+
+    def _verdict_of_join(
+        self, join: Collector, descent: Descent, end: str, gathers: dict[Collector, str]
+    ) -> str:
+        assert join.scope
+        flow, name = self._flow, join.node.name
+        reached = flow.reach(flow.leaving(name))
+        generators = {step.call.node.name for step in descent}
+        for plug in reached:
+            is_across = plug.gather and any(
+                other.target == name for other in flow.reach(flow.leaving(plug.gather))
+            )
+            if is_across and plug.gather not in generators:
+                raise Unspecified("a lost call before a gather whose generator is on another branch")
+        behind = [verdict for gather, verdict in gathers.items() if gather.plug in reached]
+        if end != "cancelled" and not (behind and set(behind) <= {"omit", "handled"}):
+            return "wait"
+        if position(descent, join.scope) or descent[-1].call.node.is_stream and descent[-1].index is None:
+            raise Unspecified("whether a join is skipped for one position or for all")
+        return "skip"
+
+    def _plugs_behind(self, node: Node, descent: Descent) -> list[Plug]:
+        """Return the plugs that the outputs of a call could take, up to the gathers of its generators."""
+        generators = {step.call.node.name for step in descent}
+        last = [plug for plug in self._flow.plugs if plug.gather in generators]
+        reached = self._flow.reach(self._flow.leaving(node.name, "result", "reject"), last)
+        return [plug for plug in self._flow.plugs if plug in reached]
+
+    def _gathers_behind(self, node: Node, descent: Descent) -> list[Collector]:
+        generators = {step.call.node.name: step.call for step in descent}
+        keys = ((plug, generators.get(plug.gather)) for plug in self._plugs_behind(node, descent))
+        return [self._collectors[key] for key in keys if key in self._collectors]
+
+
+def _call_of(node: Node, messages: dict[str, Message]) -> Call:
+    ordered = [messages[name] for name in sorted(messages)]
+    arguments = {name: message.value for name, message in messages.items()}
+    return Call(node, arguments, merged(ordered), ordered[0].run)
+
+
+def _output(node: Node, arguments: Arguments) -> Any:
+    if node.kind in ("generator", "listing"):
+        return values.yielded(node, arguments)
+    return values.result(node, arguments)
+
+
+def _description(kind: str, arguments: Arguments) -> dict[str, Any]:
+    return {"type": kind, "traceback": "", "input": arguments}
+
+
+def _has_ttl(keys: dict[str, Any]) -> bool:
+    return "ttl" in keys.get("queue", {})
+
+
+def _combinations(arrived: dict[str, list[Message]], names: list[str]) -> Iterator[Arguments]:
+    if not names:
+        yield {}
+        return
+    for message in arrived[names[0]]:
+        for rest in _combinations(arrived, names[1:]):
+            yield {names[0]: message.value, **rest}

@@ -1,0 +1,197 @@
+"""The laws for keys that change when a call runs: limits, order, lengths, delays, expiry, overlap and tags.
+
+They read the ledger up to the first rest, since a retry by hand is exempt from several.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import combinations, pairwise
+
+from tests.simulation.functions import Attempt
+from tests.simulation.graph import FAR, Node
+from tests.simulation.laws import Violation
+from tests.simulation.trial import Observed, Trial
+
+SCHEDULE_PERIODS = 3.5
+"""How long a schedule runs."""
+_RANKS = {"high": 0, "normal": 1, "low": 2}
+
+
+class KeyLaws:
+    def __init__(self, trial: Trial, observed: Observed, *, is_local: bool) -> None:
+        self._trial = trial
+        self._flow = trial.flow
+        self._observed = observed
+        self._attempts = observed.attempts
+        self._seconds = trial.layout.durations
+        self._is_local = is_local
+        self._slack = 0.2 if is_local else 2.5
+        """Seconds that may lie between the admission of a call and the start of its function."""
+
+    def violations(self) -> Iterator[Violation]:
+        for node in self._flow.nodes.values():
+            yield from self._limit(node)
+            yield from self._canvas_limit(node)
+            yield from self._socket(node)
+            yield from self._plug(node)
+        yield from self._concurrency()
+        yield from self._sends()
+        yield from self._order()
+        yield from self._overlap()
+
+    def _of(self, name: str) -> list[Attempt]:
+        return [attempt for attempt in self._attempts if attempt.socket == name]
+
+    def _is_too_fast(self, attempts: list[Attempt]) -> bool:
+        starts = enumerate(sorted(attempt.start for attempt in attempts))
+        return any(
+            late - early < (last - first) * self._seconds["turn"] - self._slack
+            for (first, early), (last, late) in combinations(starts, 2)
+        )
+
+    def _limit(self, node: Node) -> Iterator[Violation]:
+        if not (limit := node.keys.get("limit")):
+            return
+        partitions: dict[str | None, list[Attempt]] = defaultdict(list)
+        for other in self._flow.nodes.values():
+            own = other.keys.get("limit", {})
+            is_shared = "name" in limit and "name" in own and other.network == node.network
+            if other is node or is_shared:
+                for attempt in self._of(other.name):
+                    partitions[attempt.part if "by" in own else ""].append(attempt)
+        for part, attempts in partitions.items():
+            if part is None:  # the ledger does not show the fields of lists and joins
+                continue
+            if "rate" in limit and self._is_too_fast(attempts):
+                yield Violation("limit exceeded", f"the rate of {node.name} for {part!r}")
+            most = limit.get("concurrency")
+            spans = _whole_calls(attempts) if most == 1 else [(a.start, a.end) for a in attempts]
+            if most and _most_at_once(spans) > most:
+                yield Violation("limit exceeded", f"the concurrency of {node.name} for {part!r}")
+
+    def _canvas_limit(self, node: Node) -> Iterator[Violation]:
+        limit = node.keys.get("limit", {})
+        if node.kind != "pipeline" or limit.get("concurrency") != 1 or "by" in limit:
+            return
+        steps = [attempt for attempt in self._attempts if attempt.socket in node.steps]
+        if not any("broken" in self._flow.nodes[name].failures for name in node.steps):
+            order = [a.socket for a in sorted(steps, key=lambda a: a.start) if a.succeeded]
+            if order != list(node.steps) * (len(order) // len(node.steps)):
+                yield Violation("limit exceeded", f"canvases of {node.name} overlap: {order}")
+
+    def _socket(self, node: Node) -> Iterator[Violation]:
+        attempts = self._of(node.name)
+        if any(a.batch > node.keys.get("batch", {}).get("size", 1) for a in attempts):
+            yield Violation("batch too large", node.name)
+        is_rated = "rate" in node.keys and "batch" not in node.keys and not self._is_local
+        if is_rated and self._is_too_fast(attempts):
+            yield Violation("rate exceeded", node.name)
+        most = node.keys.get("retry", {}).get("max", 0) + 1
+        for call in {attempt.call for attempt in attempts}:
+            own = [attempt for attempt in attempts if attempt.call == call]
+            if len(own) > most or (len(own) < most and not own[-1].succeeded):
+                yield Violation("number of attempts", f"{node.name}: {len(own)} of {most}")
+            if any(b.start - a.end < self._seconds["backoff"] * 0.99 for a, b in pairwise(own)):
+                yield Violation("retry before its backoff", node.name)
+        for attempt in attempts if "tags" in node.keys else ():
+            tag = f"{node.name}={attempt.part}"
+            if attempt.part and tag not in self._observed.tags[attempt.run]:
+                yield Violation("missing tag", tag)
+
+    def _plug(self, node: Node) -> Iterator[Violation]:
+        """Check the delay and the limits of the only plug into a socket."""
+        entering = self._flow.entering(node.name)
+        if len(entering) != 1 or entering[0].gather:
+            return
+        (plug,) = entering
+        queue, delay = plug.keys.get("queue", {}), plug.keys.get("delay", {})
+        # One more may have left the queue, and wait for its start.
+        if "max_length" in queue and self._trial.most_held[node.name] > queue["max_length"] + 1:
+            yield Violation("length exceeded", f"{self._trial.most_held[node.name]} at {node.name}")
+        for attempt in self._of(node.name):
+            senders = [a for a in self._of(plug.source) if attempt.input in a.outputs]
+            if not senders:
+                continue
+            is_fixed = bool(delay) and "until" not in delay
+            if is_fixed and attempt.start - senders[0].start < self._seconds["delay"] * 0.99:
+                yield Violation("call before its delay", node.name)
+            # Back-pressure, and on a cluster a worker that has fetched it, keep a message outside of the queue.
+            can_expire = "ttl" in queue and "max_length" not in queue and self._is_local
+            if can_expire and attempt.start - senders[-1].end > self._seconds["life"] + self._slack:
+                yield Violation("call after its expiry", f"the ttl of the plug into {node.name}")
+
+    def _concurrency(self) -> Iterator[Violation]:
+        spans: dict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
+        for attempt in self._attempts:
+            node = self._flow.nodes[attempt.socket]
+            if node.kind in ("task", "listing"):
+                spans[node.network, node.processor].append((attempt.start, attempt.end))
+        for (_, processor), own in spans.items():
+            if _most_at_once(own) > (3 if processor == "wide" else 1):
+                yield Violation("concurrency exceeded", processor)
+
+    def _first_attempts(self) -> list[Attempt | None]:
+        """Return that of each send."""
+        return [next((a for a in self._attempts if a.call == run), None) for run in self._trial.runs]
+
+    def _sends(self) -> Iterator[Violation]:
+        trial = self._trial
+        for send, at, first in zip(self._flow.sends, trial.sent_at, self._first_attempts(), strict=False):
+            if first and send.expires and first.start - at > self._seconds["life"] + self._slack:
+                yield Violation("call after its expiry", f"`expires` at {send.target}")
+            if first and send.is_delayed and first.start - at < self._seconds["delay"] * 0.99:
+                yield Violation("call before its delay", send.target)
+
+    def _order(self) -> Iterator[Violation]:
+        """Sends to one socket start by priority, and in their order within a partition of concurrency 1."""
+        sends = zip(self._flow.sends, self._first_attempts(), strict=False)
+        started = [(send, first) for send, first in sends if first and not send.is_delayed]
+        for (early, one), (late, other) in combinations(started, 2):
+            keys = self._flow.nodes[early.target].keys
+            if early.target != late.target or {"debounce", "batch"} & keys.keys():
+                continue
+            limit = keys.get("limit", {})
+            ranks = [_RANKS[s.priority or keys.get("priority", "normal")] for s in (early, late)]
+            is_serial = limit.get("concurrency") == 1 and ("by" not in limit or one.part == other.part)
+            if is_serial and early.priority == late.priority and other.start < one.start:
+                yield Violation("order of a partition", early.target)
+            # Only a local run has all sends in its queue before the first call.
+            is_ranked = self._is_local and ranks[0] != ranks[1] and not {"limit", "fair"} & keys.keys()
+            if is_ranked and (ranks[0] < ranks[1]) != (one.start < other.start):
+                yield Violation("order of priorities", early.target)
+
+    def _overlap(self) -> Iterator[Violation]:
+        if not (node := self._flow.scheduled):
+            return
+        runs = list(dict.fromkeys(attempt.run for attempt in self._of(node.name)))
+        if node.keys["overlap"] == "allow":
+            if self._is_local and not int(SCHEDULE_PERIODS) <= len(runs) <= SCHEDULE_PERIODS + 1:
+                yield Violation("number of scheduled runs", str(len(runs)))
+            return
+        # The guide exempts joins, and does not say whether these prolong a run.
+        waits = any("delay" in plug.keys for plug in self._flow.plugs) or any(
+            other.kind == "approval"
+            or other.network == FAR
+            or other.processor in ("errors", "none")
+            or other.cancels
+            or {"debounce", "join"} & other.keys.keys()
+            or len(other.parameters) > 1
+            for other in self._flow.nodes.values()
+        )
+        own = [[attempt for attempt in self._attempts if attempt.run == run] for run in runs]
+        if not waits and _most_at_once((a[0].start, a[-1].end) for a in own) > 1:
+            yield Violation("scheduled runs overlap", node.keys["overlap"])
+
+
+def _whole_calls(attempts: list[Attempt]) -> list[tuple[float, float]]:
+    """Return the time from the first attempt of each call to its last."""
+    starts = {attempt.call: attempt.start for attempt in reversed(attempts)}
+    ends = {attempt.call: attempt.end for attempt in attempts}
+    return [(starts[call], ends[call]) for call in starts]
+
+
+def _most_at_once(spans: Iterable[tuple[float, float]]) -> int:
+    found = list(spans)
+    return max((sum(start <= at < end for start, end in found) for at, _ in found), default=0)

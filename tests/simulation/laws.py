@@ -1,0 +1,140 @@
+"""The laws that compare a flow at rest with the interpreter. Each yields what contradicts it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from itertools import combinations
+from typing import Any, NamedTuple
+
+from tests.simulation import values
+from tests.simulation.descent import Gathered, Position
+from tests.simulation.interpreter import Expected
+from tests.simulation.trial import Observed, Trial
+
+WAITING_WORK = ("slot", "held_call", "timer", "outbox", "queues")
+"""What must be empty when nothing waits. Other tables may remember the end of a gather or join that lost a value."""
+
+
+class Violation(NamedTuple):
+    law: str
+    detail: str
+
+
+def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
+    yield from _failures(trial, expected, observed)
+    yield from _ledger(expected, observed)
+    yield from _list_order(expected, observed)
+    yield from _recorded_failures(trial, expected, observed)
+    yield from _waiting(expected, observed)
+    yield from _partial(trial, expected, observed)
+
+
+def after_cancellation(before: Observed, observed: Observed) -> Iterator[Violation]:
+    """Gathers and joins end with their run."""
+    if added := observed.attempts[len(before.attempts) :]:
+        yield Violation("call in a cancelled run", _listed((a.socket, a.input) for a in added))
+    if left := observed.joins | {name for name in WAITING_WORK if observed.rows.get(name)}:
+        yield Violation("wait in a cancelled run", ", ".join(sorted(left)))
+
+
+def nothing_runs_again(observed: Observed) -> Iterator[Violation]:
+    """What holds after a retry also if its result is unspecified."""
+    counts = Counter((a.socket, a.call) for a in observed.attempts if a.succeeded)
+    if again := sorted(socket for (socket, _), count in counts.items() if count > 1):
+        yield Violation("call ran again", ", ".join(again))
+
+
+def _listed(calls: Iterable[tuple[str, str]]) -> str:
+    return "; ".join(f"{socket} <- {text}" for socket, text in sorted(calls)[:4])
+
+
+def _ledger(expected: Expected, observed: Observed) -> Iterator[Violation]:
+    found = Counter((a.socket, a.input) for a in observed.attempts if a.succeeded)
+    missing = expected.ledger - found
+    extra = found - expected.ledger
+    for choice in expected.choices:
+        own = [call for call in extra.elements() if call[0] == choice.socket]
+        taken = [call for call in own if call[1] in choice.inputs][: choice.most]
+        extra -= Counter(taken)
+        if not any(call in found for call in ((choice.socket, text) for text in choice.inputs)):
+            missing[choice.socket, f"one of {sorted(choice.inputs)}"] += 1
+        elif len(taken) < choice.least and len(expected.choices) == 1:
+            missing[choice.socket, f"{choice.least} of {sorted(choice.inputs)}"] += 1
+    if missing and extra:
+        detail = f"expected {_listed(missing.elements())}\ngot {_listed(extra.elements())}"
+        is_description = all(text.startswith("!") for _, text in [min(missing), min(extra)])
+        yield Violation("wrong input of an error plug" if is_description else "wrong input", detail)
+    elif missing:
+        yield Violation("missing call", _listed(missing.elements()))
+    elif extra:
+        is_repeat = all(call in expected.ledger for call in extra)
+        yield Violation("call ran again" if is_repeat else "extra call", _listed(extra.elements()))
+
+
+def _comes_before(first: Position, second: Position) -> bool:
+    for one, other in zip(first, second, strict=False):
+        if one != other:
+            return one.call is other.call and (one.index or 0) < (other.index or 0)
+    return False
+
+
+def _is_in_order(wanted: list[Any], found: list[str]) -> bool:
+    texts = list(map(values.text, wanted))
+    if not isinstance(wanted, Gathered):
+        return texts == found
+    places = {t: place for t, place in zip(texts, wanted.positions, strict=True) if texts.count(t) == 1}
+    ordered = [places[text] for text in found if text in places]
+    return not any(_comes_before(later, earlier) for earlier, later in combinations(ordered, 2))
+
+
+def _list_order(expected: Expected, observed: Observed) -> Iterator[Violation]:
+    for attempt in (a for a in observed.attempts if a.lists and a.succeeded):
+        candidates = [
+            arguments
+            for socket, arguments in expected.lists
+            if (socket, values.input_text(arguments)) == (attempt.socket, attempt.input)
+        ]
+        if candidates and not any(
+            all(_is_in_order(arguments[name], found) for name, found in attempt.lists.items())
+            for arguments in candidates
+        ):
+            yield Violation("order of a list", f"{attempt.socket} <- {attempt.lists}")
+
+
+def _failures(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
+    """Healthy functions cause no failure."""
+    for name, kind in observed.failures:
+        is_canvas = trial.flow.nodes[name].steps and (name, "StepError") in expected.failures
+        if (name, kind) not in expected.failures and not is_canvas:
+            yield Violation(f"false failure ({kind})", f"{name}: {observed.messages[name, kind]}")
+
+
+def _recorded_failures(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
+    for (name, kind), count in () if trial.is_repaired else expected.failures.items():
+        node = trial.flow.nodes[name]
+        if node.processor != "none" and not node.steps and observed.failures[name, kind] != count:
+            detail = f"{name}: {observed.failures[name, kind]} instead of {count}"
+            yield Violation(f"number of failures ({kind})", detail)
+
+
+def _waiting(expected: Expected, observed: Observed) -> Iterator[Violation]:
+    if left := observed.joins - expected.may_wait:
+        yield Violation("wait at rest", ", ".join(sorted(left)))
+    if hidden := expected.must_wait - observed.joins:
+        yield Violation("wait is not listed", ", ".join(sorted(hidden)))
+    allowed = {"slot"} if expected.may_wait else set()
+    if expected.may_wait or expected.has_losses:
+        allowed |= set(observed.rows) - set(WAITING_WORK)
+    if rows := {name: count for name, count in observed.rows.items() if name not in allowed}:
+        yield Violation("rows at rest", str(rows))
+
+
+def _partial(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Violation]:
+    """A run that omitted a value has a record of that, and a run without a loss has none."""
+    if observed.omitted and not expected.has_losses:
+        yield Violation("whole run is partial", ", ".join(sorted(observed.omitted)))
+    has_one_entry = len({send.target for send in trial.flow.sends}) == 1
+    wanted = len(expected.partial) if has_one_entry else min(len(expected.partial), 1)
+    if len(observed.omitted) < wanted:
+        yield Violation("partial run is not marked", f"{len(observed.omitted)} of {wanted} runs")

@@ -1,0 +1,169 @@
+"""Runs a flow in this process, with a drawn order of delivery and a simulated clock."""
+
+from __future__ import annotations
+
+import logging
+import sqlite3
+import tempfile
+import traceback
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from math import inf
+from pathlib import Path
+from unittest.mock import patch
+
+from agentd.local.shared_flow import SharedFlow
+from flowctl.errors import InvalidInput, RecipeError, Refused
+from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.networks.naming import DEAD
+from flowctl.services.local import run_recipe
+from flowctl.services.monitoring import waits
+from tests.simulation import course, functions
+from tests.simulation.course import Outcome
+from tests.simulation.graph import FAR, HOME, Flow
+from tests.simulation.key_laws import SCHEDULE_PERIODS
+from tests.simulation.laws import Violation
+from tests.simulation.recipes import SIMULATED, Layout, documents
+from tests.simulation.trial import Trial, apply
+
+RECORDS = {
+    *("schema_version", "sqlite_sequence", "counter", "journal", "event", "lease", "fire"),
+    *("network", "processor", "task", "socket", "plug", "queue_trait"),
+    *("call", "result", "stream_value", "run_tag", "decision", "cancel", "dropped"),
+    *("stored_value", "value_chunk", "value_store", "canvas", "canvas_node", "canvas_failure"),
+    "firing",
+}
+"""The tables that keep rows after all runs have ended. Any other, also a new one, must then be empty."""
+_MEMORY = Path("/dev/shm")  # noqa: S108 - only the parent of private folders
+_MOST_STEPS = 2000
+_MOST_CALLS = 5000
+
+
+def simulate(flow: Flow) -> Outcome:
+    """Run a flow; one in which values share a position of a list runs in a second order, too."""
+    outcome = _run(flow, flow.seed)
+    can_differ = flow.scheduled or any("queue" in plug.keys for plug in flow.plugs)
+    has_merges = any(len(flow.entering(n.name)) > len(n.parameters) for n in flow.nodes.values())
+    is_comparable = outcome.lists and has_merges and not can_differ and not outcome.violations
+    if is_comparable and not any("debounce" in node.keys for node in flow.nodes.values()):
+        other = _run(flow, flow.seed + 1)
+        outcome.violations = other.violations
+        if not other.violations and other.lists != outcome.lists:
+            lists = sorted(set(outcome.lists) ^ set(other.lists))
+            outcome.violations = [Violation("order of a list differs between runs", "\n".join(lists))]
+    return outcome
+
+
+def refusal(flow: Flow) -> str:
+    """Return why `plan` refuses a flow, or an empty text."""
+    with _local_runtime(flow.seed) as runtime:
+        return runtime.apply(flow)
+
+
+def _run(flow: Flow, order: int) -> Outcome:
+    with _local_runtime(order) as runtime:
+        try:
+            if reason := runtime.apply(flow):
+                return Outcome(flow, refusal=reason)
+            runtime.reload()
+            return course.run(runtime, [flow])[0]
+        except Exception as error:  # noqa: BLE001 - it is reported with its flow
+            law = f"exception ({type(error).__name__})"
+            return Outcome(flow, violations=[Violation(law, traceback.format_exc(limit=-5))])
+
+
+@contextmanager
+def _local_runtime(seed: int) -> Iterator[_LocalRuntime]:
+    with ExitStack() as stack:
+        parent = _MEMORY if _MEMORY.is_dir() else None
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
+        settings = run_recipe.private_settings(folder, {})
+        run_recipe.create_state(settings)
+        order = LocalRunOrder(network="", begin=(), calls=_MOST_CALLS)
+        shared = SharedFlow(settings, order, follows_system=False, seed=seed)
+        stack.callback(shared.close)
+        runtime = _LocalRuntime(shared, Layout(folder, SIMULATED))
+        surroundings = functions.Surroundings(runtime.now, lambda: None, runtime.stall)
+        stack.enter_context(patch.object(functions, "surroundings", surroundings))
+        stack.callback(logging.disable, logging.root.manager.disable)
+        logging.disable(logging.ERROR)
+        yield runtime
+
+
+class _LocalRuntime:
+    is_local = True
+
+    def __init__(self, shared: SharedFlow, layout: Layout) -> None:
+        self.control = shared.control
+        self.layout = layout
+        self._shared = shared
+        self._networks: list[str] = []
+        self._has_stalled = False
+
+    def apply(self, flow: Flow) -> str:
+        recipes = documents([flow], self.layout)
+        try:
+            apply(self.control, recipes)
+        except (RecipeError, Refused, InvalidInput) as error:
+            return course.refusal_of(error)
+        self._networks = [name for name in recipes if name in (HOME, FAR)]
+        return ""
+
+    def reload(self) -> None:
+        for network in self._networks:
+            self._shared.load(network)
+
+    def now(self) -> float:
+        return self._shared.clock.now().timestamp()
+
+    def stall(self) -> None:
+        """Pause all workers, once, for longer than messages live."""
+        if not self._has_stalled:
+            self._has_stalled = self._shared.queue.is_paused = True
+
+    def begin(self, trials: Sequence[Trial]) -> None:
+        (trial,) = trials
+        flow = trial.flow
+        trial.start()
+        can_expire = any(send.expires for send in flow.sends)
+        if can_expire and flow.seed % 2:
+            self.stall()
+        if flow.scheduled:
+            self._advance(trial, SCHEDULE_PERIODS * SIMULATED["period"])
+            trial.stop_schedule()
+
+    def settle(self, trials: Sequence[Trial]) -> None:
+        self._advance(trials[0], inf)
+
+    def _advance(self, trial: Trial, end: float) -> None:
+        """Move the clock from one due time to the next, so that the trial can act between them."""
+        shared, queue = self._shared, self._shared.queue
+        has_lengths = any("max_length" in p.keys.get("queue", {}) for p in trial.flow.plugs)
+        until = shared.clock.skipped
+        for _ in range(_MOST_STEPS):
+            shared.run(until)
+            if queue.is_paused:
+                shared.run(shared.clock.skipped + SIMULATED["life"] + 1)
+                queue.is_paused = False
+                until = shared.clock.skipped
+                continue
+            if has_lengths:
+                trial.note_waits(waits.list_waits(self.control, groups=0))
+            if trial.act():
+                continue
+            if queue.next_due == end == inf or shared.clock.skipped >= end:
+                return
+            until = min(queue.next_due, end)
+            if end < inf:  # `next_due` does not include schedules
+                until = min(until, shared.clock.skipped + SIMULATED["period"])
+        raise TimeoutError("the flow does not come to rest")
+
+    def rows(self) -> dict[str, int]:
+        broker = self.control.broker
+        depths = broker.depth(name for name in broker.queues() if not name.endswith(DEAD))
+        found = {"queues": sum(depth.ready for depth in depths.values())}
+        with closing(sqlite3.connect(self.control.settings.paths.data / "state.db")) as database:
+            tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
+            for table in {name for (name,) in tables} - RECORDS:
+                (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()  # noqa: S608
+        return {name: count for name, count in found.items() if count}

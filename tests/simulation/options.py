@@ -1,0 +1,259 @@
+"""Draws what a flow has besides its shape: keys, failures, sizes and forms of sending.
+
+Each flow has only a few kinds of them, but often several times, so that these meet each other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+from typing import Any
+
+from tests.simulation.graph import HOME, INNER, Flow, Node, Plug
+
+MEDIUM, LARGE = 100_000, 1_500_000
+FUNCTIONS = ("task", "generator", "listing", "chooser", "gate", "router")
+_PRIORITIES = ("high", "normal", "low")
+
+
+def add_options(flow: Flow, random: Random) -> None:
+    options = _Options(flow, random)
+    for add, share in (
+        (options.failures, 0.5),
+        (options.retries, 0.3),
+        (options.alarms, 0.3),
+        (options.limits, 0.3),
+        (options.debounces, 0.15),
+        (options.batches, 0.2),
+        (options.rates, 0.1),
+        (options.priorities, 0.15),
+        (options.delays, 0.2),
+        (options.cancellations, 0.08),
+        (options.join_ends, 0.3),
+        (options.lengths, 0.15),
+        (options.expiry, 0.15),
+        (options.forms, 0.4),
+        (options.schedule, 0.06),
+        (options.tags, 0.1),
+        (options.processors, 0.35),
+        (options.sizes, 0.12),
+        (options.ending, 0.15),
+    ):
+        if random.random() < share:
+            add()
+
+
+class _Options:
+    def __init__(self, flow: Flow, random: Random) -> None:
+        self._flow = flow
+        self._random = random
+
+    def _chance(self, share: float) -> bool:
+        return self._random.random() < share
+
+    def _nodes(self, *kinds: str, share: float = 0.35) -> Iterator[Node]:
+        for node in list(self._flow.nodes.values()):
+            if node.kind in kinds and self._chance(share):
+                yield node
+
+    def _plugs(self, share: float = 0.3) -> Iterator[Plug]:
+        for plug in self._flow.plugs:
+            if plug.on != "send" and self._chance(share):
+                yield plug
+
+    def _is_simple(self, node: Node) -> bool:
+        """Return whether each message to a socket is one call of a plain function."""
+        is_gathered = any(plug.gather for plug in self._flow.entering(node.name))
+        return node.kind == "task" and node.parameters == ("x",) and not is_gathered
+
+    def _failure_table(self, failure: str) -> tuple[str, ...]:
+        table = [failure, *[""] * self._random.randint(0, 2)]
+        self._random.shuffle(table)
+        return tuple(table)
+
+    def failures(self) -> None:
+        for node in self._nodes(*FUNCTIONS, share=0.25):
+            if node.name != "s0" or self._chance(0.3):
+                node.failures = self._failure_table("broken")
+                node.fails_after = self._random.randint(0, 2)
+
+    def retries(self) -> None:
+        for node in self._nodes(*FUNCTIONS):
+            retry: dict[str, Any] = {"max": self._random.randint(1, 2), "backoff": "backoff"}
+            if self._chance(0.3):
+                retry |= {"cap": "backoff", "on": ["DrawnError"]}
+            node.keys["retry"] = retry
+            node.failures = node.failures or self._failure_table("once")
+            node.fails_after = self._random.randint(0, 2)
+
+    def alarms(self) -> None:
+        flow = self._flow
+        for node in self._nodes(*FUNCTIONS, "pipeline", "funnel", "schema", share=0.7):
+            can_fail = "broken" in node.failures or node.steps or not self._is_simple(node)
+            if can_fail and not node.is_step and not flow.leaving(node.name, "error"):
+                alarm = Node(f"s{len(flow.nodes)}", network=node.network)
+                if node.network != INNER or all(
+                    flow.nodes[plug.target].network == INNER for plug in flow.leaving(node.name)
+                ):
+                    flow.nodes[alarm.name] = alarm
+                    flow.plugs.append(Plug(node.name, alarm.name, on="error"))
+
+    def limits(self) -> None:
+        for node in self._nodes("task", "generator", "gate", "pipeline"):
+            limit: dict[str, Any] = {"by": "part"} if self._chance(0.7) else {}
+            if self._chance(0.2):
+                node.keys["fair"] = {"by": "part"}
+                continue
+            if self._chance(0.15):
+                limit |= {"concurrency": 1, "name": "shared"}
+            elif self._chance(0.35):
+                limit["rate"] = {"calls": 1, "per": "turn"}
+            else:
+                limit["concurrency"] = self._random.choice((1, 1, 2))
+            node.keys["limit"] = limit
+
+    def debounces(self) -> None:
+        for node in self._nodes("task", share=0.4):
+            if self._is_simple(node) and not node.lap and not node.is_step:
+                by = self._random.choice(({}, {"by": "part"}, {"by": "name", "max": "longest"}))
+                node.keys["debounce"] = {"wait": "quiet", **by}
+
+    def batches(self) -> None:
+        for node in self._nodes("task"):
+            if node.parameters == ("x",) and node.processor == "plain":
+                node.keys["batch"] = {"size": self._random.randint(2, 3), "wait": "batch"}
+
+    def rates(self) -> None:
+        for node in self._nodes("task", "generator"):
+            scope = self._random.choice(({}, {"scope": "worker"}))
+            node.keys["rate"] = {"calls": 1, "per": "turn", **scope}
+
+    def priorities(self) -> None:
+        for node in self._nodes("task", "generator", share=0.2):
+            node.keys["priority"] = self._random.choice(_PRIORITIES)
+        for plug in self._plugs(0.2):
+            plug.keys["priority"] = self._random.choice(_PRIORITIES)
+        for send in self._flow.sends:
+            send.priority = self._random.choice(("", *_PRIORITIES))
+
+    def delays(self) -> None:
+        flow = self._flow
+        for plug in self._plugs():
+            plug.keys["delay"] = {"duration": "delay"}
+            is_value = flow.nodes[plug.source].kind in ("task", "generator") and plug.on == "result"
+            if is_value and not plug.gather and not flow.is_link(plug) and self._chance(0.2):
+                plug.keys["delay"] |= {"until": "past", "timezone": "Europe/Berlin"}
+        for send in flow.sends:
+            send.is_delayed = self._chance(0.2)
+
+    def cancellations(self) -> None:
+        for node in self._nodes("task", share=0.3):
+            entering = self._flow.entering(node.name)
+            is_direct = all(p.on != "send" and not self._flow.is_link(p) for p in entering)
+            if entering and is_direct and self._is_simple(node) and not node.lap:
+                node.cancels = "delayed"
+                node.keys.pop("retry", None)
+                node.failures = ()
+                for plug in entering:
+                    plug.keys.pop("delay", None)
+                self._random.choice(entering).keys["delay"] = {"duration": "cancel"}
+                return
+
+    def join_ends(self) -> None:
+        """Let the values of one join time out, or cancel them."""
+        joins = [node for node in self._flow.nodes.values() if len(node.parameters) > 1]
+        if joins:
+            node = self._random.choice(joins)
+            if node.join == {"by": "key"} and self._chance(0.6):
+                node.cancels = "waiting"
+            elif node.join.get("mode") != "latest":
+                node.keys["join"] = {**node.join, "timeout": "partner"}
+
+    def _takes_queue_limits(self, plug: Plug) -> bool:
+        """Return whether `plan` accepts limits of a queue; some that it may refuse are drawn, too."""
+        is_held = {"limit", "fair", "debounce"} & self._flow.nodes[plug.target].keys.keys()
+        is_stream = self._flow.nodes[plug.source].is_stream
+        return not self._flow.is_link(plug) and (not (is_held or is_stream) or self._chance(0.5))
+
+    def lengths(self) -> None:
+        for plug in self._plugs(0.4):
+            if self._takes_queue_limits(plug):
+                plug.keys["queue"] = {"max_length": self._random.randint(1, 2)}
+        entry = self._flow.nodes["s0"]
+        if not {"limit", "fair", "debounce"} & entry.keys.keys():
+            entry.keys["queue"] = {"max_length": 10}
+
+    def expiry(self) -> None:
+        flow = self._flow
+
+        def can_expire(node: Node) -> bool:
+            is_plain = not {"retry", "debounce"} & node.keys.keys() and not node.cancels
+            return is_plain and self._is_simple(node) and not node.lap
+
+        for plug in self._plugs(0.4):
+            is_only = len(flow.entering(plug.target)) == 1 and "delay" not in plug.keys
+            if is_only and can_expire(flow.nodes[plug.target]) and self._takes_queue_limits(plug):
+                plug.keys.setdefault("queue", {})["ttl"] = "life"
+                flow.nodes[plug.source].stalls = self._chance(0.7)
+        for send in flow.sends:
+            entry = flow.nodes[send.target]
+            if can_expire(entry) and not send.is_delayed and self._chance(0.4):
+                send.expires = True
+                if not {"limit", "fair"} & entry.keys.keys() and self._chance(0.3):
+                    entry.keys["queue"] = {"ttl": "life"}
+
+    def forms(self) -> None:
+        for send in self._flow.sends:
+            entry = self._flow.nodes[send.target]
+            send.form = self._random.choice(("plain", "named", "typed", "optional", "twice"))
+            if send.form == "optional" and {"batch", "debounce"} & entry.keys.keys():
+                send.form = "named"
+            if send.form == "twice" and (send.expires or "queue" in entry.keys):
+                send.form = "plain"
+            if send.form == "optional":
+                entry.optional = ("extra",)
+
+    def schedule(self) -> None:
+        flow = self._flow
+        entry = flow.nodes["s0"]
+        can_expire = any("ttl" in plug.keys.get("queue", {}) for plug in flow.plugs)
+        if can_expire or {"debounce", "queue", "limit"} & entry.keys.keys():
+            return
+        if all(send.target == "s0" for send in flow.sends):
+            flow.sends = [type(flow.sends[0])("s0", 0)]
+            times = self._random.choice(({"every": "period"}, {"cron": "times", "timezone": "UTC"}))
+            overlap = self._random.choice(("allow", "skip", "queue-one"))
+            entry.keys |= {**times, "overlap": overlap}
+
+    def tags(self) -> None:
+        for node in self._nodes("task", "generator"):
+            if node.parameters == ("x",) and not node.is_step:
+                node.keys["tags"] = {node.name: "part"}
+
+    def processors(self) -> None:
+        """Move functions to a processor with other keys, unless they need the records of all calls."""
+        name = self._random.choice(("wide", "wide", "typed", "rated", "errors", "none"))
+        is_keyed = {send.target for send in self._flow.sends if send.form == "twice"}
+        for node in self._nodes("task", "generator", share=0.6):
+            needs_records = (
+                bool({"debounce", "overlap"} & node.keys.keys() or node.cancels)
+                or node.name in is_keyed
+                or bool(self._flow.leaving(node.name, "error"))
+            )
+            is_unfit = "batch" in node.keys if name == "typed" else False
+            if name in ("errors", "none"):
+                is_unfit = needs_records
+            if node.processor == "plain" and node.network == HOME and not is_unfit:
+                node.processor = name
+
+    def sizes(self) -> None:
+        size = LARGE if self._chance(0.2) else MEDIUM
+        nodes = [node for node in self._flow.nodes.values() if node.kind in ("task", "generator")]
+        for node in self._random.sample(nodes, min(len(nodes), 1 if size == LARGE else 3)):
+            node.padding = size
+        if not self._flow.scheduled and self._chance(0.4):
+            self._random.choice(self._flow.sends).padding = size
+
+    def ending(self) -> None:
+        has_streams = any(n.is_stream and "broken" in n.failures for n in self._flow.nodes.values())
+        self._flow.ending = "unstream" if has_streams else "cancel"

@@ -1,0 +1,239 @@
+"""Writes flows as recipes. Several flows can share networks and processors, and so the workers of real daemons."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from tests.simulation import values
+from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug
+
+Document = dict[str, Any]
+Durations = Mapping[str, float]
+SIMULATED: Durations = {
+    "batch": 0.05,
+    "turn": 12,
+    "period": 10,
+    "backoff": 15,
+    "life": 20,
+    "delay": 30,
+    "cancel": 600,
+    "decision": 900,
+    "quiet": 6 * 3600,
+    "longest": 12 * 3600,
+    "partner": 30 * 86400,
+}
+"""Seconds for the names that flows have in place of durations. Each of the last four outlasts all before it."""
+REAL: Durations = {
+    "batch": 0.2,
+    "turn": 0.2,
+    "period": 2,
+    "backoff": 0.2,
+    "life": 3,
+    "delay": 0.5,
+    "cancel": 3600,
+    "decision": 10,
+    "quiet": 1,
+    "longest": 2,
+    "partner": 45,
+}
+PROCESSORS: dict[str, Document] = {
+    "plain": {},
+    "wide": {"concurrency": 3, "calls_per_executor": 3},
+    "typed": {"typed": True},
+    "rated": {"rate": {"calls": 20, "per": "1s", "scope": "processor"}, "retry": 0},
+    "errors": {"track": "errors"},
+    "none": {"track": "none"},
+}
+_TYPES = ("gate", "router", "approval", "schema")
+_DURATION_KEYS = ("wait", "max", "per", "backoff", "cap", "timeout", "ttl", "duration", "every")
+_SCHEMA = {"not": {"type": "object", "required": ["part"], "properties": {"part": {"const": "p1"}}}}
+_HEADER = f"""\
+import sys
+if {str(Path(__file__).parents[2])!r} not in sys.path:
+    sys.path.append({str(Path(__file__).parents[2])!r})
+from tests.simulation.functions import Function, given
+"""
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The names and durations with which flows run."""
+
+    folder: Path
+    """That of the ledgers."""
+    durations: Durations
+    suffix: str = ""
+    """Of the networks; if there is one, the names of sockets have the seed of their flow."""
+
+    def network(self, name: str) -> str:
+        return name + self.suffix
+
+    def prefix(self, flow: Flow) -> str:
+        return f"f{flow.seed}_" if self.suffix else ""
+
+    def ledger(self, flow: Flow) -> Path:
+        return self.folder / f"{flow.seed}.ledger"
+
+    def processor(self, flow: Flow, node: Node) -> str:
+        if node.steps:
+            return self.prefix(flow) + node.name
+        return node.kind if node.kind in _TYPES else node.processor
+
+    def socket(self, flow: Flow, name: str, end: str = "start") -> str:
+        """Return `processor.socket` in its own network; `end` selects the socket of a canvas."""
+        node = flow.nodes[name]
+        return f"{self.processor(flow, node)}.{end if node.steps else self.prefix(flow) + name}"
+
+    def node(self, flow: Flow, socket: str) -> Node | None:
+        """Return the node of a socket in a record, if it belongs to this flow."""
+        processor, _, name = socket.partition(".")
+        name = processor if name in ("start", "complete") else name
+        is_own = name.startswith(self.prefix(flow))
+        return flow.nodes.get(name.removeprefix(self.prefix(flow))) if is_own else None
+
+
+def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
+    """Return the recipes by network, in the order in which they are applied."""
+    found: dict[str, Document] = {}
+    code: dict[tuple[str, str], list[str]] = defaultdict(list)
+
+    def recipe(flow: Flow, network: str) -> Document:
+        name = layout.network(layout.prefix(flow) + INNER if network == INNER else network)
+        return found.setdefault(name, {"network": name, "processors": {}, "plugs": []})
+
+    for flow in flows:
+        for node in flow.nodes.values():
+            own = recipe(flow, node.network)
+            _add_socket(own["processors"], flow, node, layout)
+            if not node.steps and node.kind not in ("approval", "schema"):
+                code[own["network"], layout.processor(flow, node)] += _code(flow, node, layout)
+            if node.network == INNER:
+                used = {"network": own["network"]}
+                recipe(flow, HOME)["processors"][f"{layout.prefix(flow)}sub"] = used
+        for plug in flow.plugs:
+            ends = {flow.nodes[plug.source].network, flow.nodes[plug.target].network}
+            network = ends.pop() if len(ends) == 1 else HOME
+            if plug.on != "send":
+                recipe(flow, network)["plugs"].append(_plug(flow, plug, network, layout))
+    for (network, processor), lines in code.items():
+        app = f"from flowctl import App\napp = App({network!r})\n" if processor == "typed" else ""
+        source = {"code": _HEADER + app + "\n".join(lines) + "\n", "module": f"sim_{processor}"}
+        found[network]["processors"][processor]["source"] = source
+    return dict(sorted(found.items(), key=lambda item: item[0] == layout.network(HOME)))
+
+
+def _with_durations(keys: Document, layout: Layout) -> Document:
+    found = {}
+    for key, value in keys.items():
+        if isinstance(value, dict):
+            found[key] = _with_durations(value, layout)
+        elif key in _DURATION_KEYS and value in layout.durations:
+            seconds = layout.durations[value]
+            found[key] = f"{seconds * 1000:.0f}ms" if seconds < 1 else f"{seconds:.0f}s"
+        else:
+            found[key] = value
+    return found
+
+
+def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) -> None:
+    keys = _with_durations(node.keys, layout)
+    name = layout.prefix(flow) + node.name
+    if "name" in keys.get("limit", {}):
+        keys["limit"]["name"] = layout.prefix(flow) + "shared"
+    if node.steps:
+        steps = [layout.socket(flow, step) for step in node.steps]
+        final = {"final": steps.pop()} if node.kind == "funnel" else {}
+        sockets = {"sockets": {"start": keys}} if keys else {}
+        processors[name] = {"type": node.kind, "steps": steps} | final | node.canvas_keys | sockets
+        return
+    if node.kind == "router":
+        keys["routes"] = {route: f"{name}_{route}" for route in "ab"}
+    if node.kind == "schema":
+        keys["schema"] = _SCHEMA
+    if node.kind == "gate":
+        keys["task"] = name
+    if "cron" in keys:
+        keys["cron"] = f"*/{layout.durations['period']} * * * * *"
+    if node is flow.scheduled:
+        keys["payload"] = values.first_value(0)
+    own = {"type": node.kind} if node.kind in _TYPES else PROCESSORS[node.processor]
+    processors.setdefault(layout.processor(flow, node), {**own, "sockets": {}})["sockets"][name] = keys
+
+
+def _plug(flow: Flow, plug: Plug, network: str, layout: Layout) -> Document:
+    prefix = layout.prefix(flow)
+
+    def address(name: str, end: str) -> str:
+        own = flow.nodes[name].network
+        if own == network:
+            return layout.socket(flow, name, end)
+        if own == FAR:
+            return f"{layout.network(FAR)}/{layout.socket(flow, name, end)}"
+        return f"{prefix}sub.{prefix}{name}"
+
+    source = plug.source
+    if flow.nodes[source].network == INNER and network == HOME:
+        source = _subnetwork_source(flow, source)
+    found = {"from": address(source, "complete"), "to": address(plug.target, "start")}
+    if plug.on != "result":
+        found["on"] = plug.on
+    if "wait" in flow.nodes[plug.target].keys:
+        found["name"] = f"{prefix}{plug.target}-{plug.argument}"
+    elif plug.argument:
+        found["argument"] = plug.argument
+    if flow.nodes[plug.source].kind == "chooser" and plug.route:
+        found["name"] = f"{prefix}{plug.source}-{plug.target}-{plug.route}"
+    elif plug.route:
+        found["route"] = plug.route
+    if plug.gather:
+        found["gather"] = address(plug.gather, "start")
+    return found | _with_durations(plug.keys, layout)
+
+
+def _subnetwork_source(flow: Flow, last: str) -> str:
+    """Return the entry of the subnetwork if `last` is its only exit, since plugs from both then mean the same."""
+    inner = [node.name for node in flow.nodes.values() if node.network == INNER]
+    exits = [
+        name
+        for name in inner
+        if all(plug.target not in inner for plug in flow.leaving(name, "result"))
+    ]
+    return inner[0] if exits == [last] else last
+
+
+def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
+    """Return the lines that define the function of a node."""
+    name = layout.prefix(flow) + node.name
+    fields = {**vars(node), "keys": {}}
+    lines = [f"_{name} = Function({str(layout.ledger(flow))!r}, **{fields!r})"]
+    required = [parameter for parameter in node.parameters if parameter not in node.optional]
+    parameters = ", ".join([*required, *(f"{parameter}=None" for parameter in node.optional)])
+    arguments = f"given({', '.join(f'{p}={p}' for p in [*required, *node.optional])})"
+    sends = [layout.prefix(flow) + plug.target for plug in flow.leaving(node.name, "send")]
+    if node.kind == "router":
+        for route in "ab":
+            lines += [
+                f"def {name}_{route}(x, context): return _{name}.route(context, {arguments}, {route!r})"
+            ]
+    elif "batch" in node.keys:
+        lines += [f"def {name}(x, context): return _{name}.batch(context, x)"]
+    elif node.kind == "chooser":
+        lines += [f"def {name}(x, context, routes): return _{name}.chooser(context, {arguments}, routes)"]
+    elif sends or any(plug.on == "send" for plug in flow.entering(node.name)):
+        lines += [
+            "@app.task(context=True, processor='typed')",
+            f"def {name}(context, {parameters}):",
+            f"    result = _{name}.task(context, {arguments})",
+            *(f"    {target}.send(result)" for target in sends),
+            "    return result",
+        ]
+    else:
+        verb = "yield from" if node.kind == "generator" else "return"
+        lines += [
+            f"def {name}({parameters}, *, context): {verb} _{name}.{node.kind}(context, {arguments})"
+        ]
+    return lines

@@ -1,0 +1,60 @@
+"""Counts outcomes, and describes failures."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+
+from tests.simulation import local
+from tests.simulation.course import Outcome
+from tests.simulation.shrinking import describe, shape, shrink
+
+
+def shrunk(outcome: Outcome) -> Outcome:
+    return shrink(outcome, local.simulate)
+
+
+def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
+    """Return the laws that a flow breaks, its recipe, and the command that repeats it."""
+    count = "--flows 1" if is_local else "--flows 0 --daemons 2"
+    return "\n".join(
+        [
+            *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
+            describe(outcome.flow),
+            f"To repeat: python -m tests.simulation --first {outcome.flow.seed} {count}",
+        ]
+    )
+
+
+def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
+    """Yield the counts of outcomes, with the reasons for refusals and the laws that were broken."""
+    refused = [re.sub(r"\S*s\d+\S*", "SOCKET", item.refusal) for item in outcomes if item.refusal]
+    failed = [item.violations[0].law for item in outcomes if item.violations]
+    unspecified = [item.unspecified for item in outcomes if item.unspecified]
+    passed = len(outcomes) - len(refused) - len(failed)
+    share = len(refused) / max(len(outcomes), 1)
+    yield f"{title}: {len(outcomes)} flows, {passed} passed, {len(refused)} refused ({share:.1%}), {len(failed)} failed"
+    for label, texts in (("refused", refused), ("not compared", unspecified), ("failed", failed)):
+        for text, count in Counter(texts).most_common():
+            yield f"{count:7}  {label}: {text}"
+
+
+def to_shrink(outcomes: Iterable[Outcome], most: int) -> list[Outcome]:
+    """Return the smallest failed flows of each law."""
+    by_law: dict[str, list[Outcome]] = defaultdict(list)
+    for outcome in sorted(outcomes, key=lambda item: len(item.flow.nodes)):
+        if outcome.violations:
+            by_law[outcome.violations[0].law].append(outcome)
+    return [outcome for own in by_law.values() for outcome in own[:most]]
+
+
+def groups(failed: Iterable[Outcome], *, is_local: bool = True) -> Iterator[str]:
+    """Yield one example for each law and shape."""
+    grouped: dict[tuple[str, str], list[Outcome]] = defaultdict(list)
+    for outcome in failed:
+        grouped[outcome.violations[0].law, shape(outcome.flow)].append(outcome)
+    for (law, features), own in sorted(grouped.items()):
+        seeds = ", ".join(str(outcome.flow.seed) for outcome in own)
+        yield f"\n== {law} | {features} | seeds {seeds}"
+        yield failure_text(own[0], is_local=is_local)

@@ -1,0 +1,185 @@
+"""One flow on a local run or a cluster: what users do to it, through the services of the commands, and what they see."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from flowctl.client.values import arguments, payload, value_of
+from flowctl.errors import Refused
+from flowctl.model.calls.approvals import Approval, Verdict
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.waits import Wait
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
+from flowctl.services.control import Control
+from flowctl.services.monitoring import joins
+from flowctl.services.networks import embedded_recipes, recipes, sockets
+from flowctl.services.records import tags
+from tests.simulation import values
+from tests.simulation.functions import Attempt, Ledger
+from tests.simulation.graph import HOME, Flow, Send
+from tests.simulation.recipes import Document, Layout
+
+_ALL = 1_000_000
+
+
+@dataclass
+class Observed:
+    """The state of a flow at rest."""
+
+    attempts: list[Attempt]
+    failures: Counter[tuple[str, str]]
+    """The socket and type of each failed call on record."""
+    messages: dict[tuple[str, str], str]
+    """A message for each of these."""
+    omitted: set[str]
+    """The runs with a cancelled call of the type `omitted`."""
+    joins: set[str]
+    """The sockets in `flowctl ls joins`."""
+    tags: dict[str, set[str]]
+    """By run."""
+    rows: dict[str, int] = field(default_factory=dict)
+    """The rows of the tables and queues of unfinished work, if only this flow uses them."""
+
+
+def apply(control: Control, documents: dict[str, Document]) -> None:
+    """Plan and apply recipes in their order."""
+    for name, document in documents.items():
+        recipe = recipes.from_values(json.loads(json.dumps(document)), name)
+        embedded_recipes.check(control, [recipe])
+        recipes.apply(control, recipes.plan(control, recipe))
+
+
+class Trial:
+    def __init__(self, control: Control, flow: Flow, layout: Layout) -> None:
+        self.flow = flow
+        self.layout = layout
+        self.ledger = Ledger(layout.ledger(flow))
+        self.runs: list[str] = []
+        """The run of each send."""
+        self.sent_at: list[float] = []
+        self.most_held: Counter[str] = Counter()
+        """The most calls that were seen to wait for the limit of each socket."""
+        self.is_repaired = False
+        self._control = control
+
+    def _address(self, name: str) -> str:
+        return f"{self.layout.network(HOME)}/{self.layout.socket(self.flow, name)}"
+
+    def _name(self, socket: str) -> str:
+        """Return the node of a socket; empty if it is of another flow."""
+        node = self.layout.node(self.flow, socket)
+        return node.name if node else ""
+
+    def _calls(self, status: CallStatus) -> list[Call]:
+        found = calls.page(self._control, CallFilter(status=(status,), limit=_ALL))[0]
+        return [call for call in found if self._name(call.socket)]
+
+    def start(self) -> None:
+        """Send the inputs, unless a schedule does."""
+        for send in () if self.flow.scheduled else self.flow.sends:
+            self.sent_at.append(self._control.clock.now().timestamp())
+            self.runs.append(self._send(send))
+            if send.form == "twice":
+                self._send(send)
+
+    def _send(self, send: Send) -> str:
+        value = values.first_value(send.number, send.padding)
+        given = {"x": value, "extra": True} if send.form == "optional" else {"x": value}
+        body = payload(value) if send.form in ("plain", "twice") else arguments(given)
+        durations = self.layout.durations
+        options = SendOptions(
+            key=f"key{send.number}" if send.form == "twice" else "",
+            delay=durations["delay"] if send.is_delayed else 0.0,
+            is_checked=send.form == "typed",
+        ).with_urgency(send.priority, durations["life"] if send.expires else None)
+        socket = sockets.find(self._control, self._address(send.target))
+        return calls.send(self._control, socket, [body], options)[0]
+
+    def stop_schedule(self) -> None:
+        if node := self.flow.scheduled:
+            schedules.pause(self._control, self._address(node.name))
+
+    def act(self) -> bool:
+        """Decide at approvals, and cancel delayed calls; return whether there was any."""
+        has_acted = False
+        nodes = self.flow.nodes
+        if any(node.kind == "approval" for node in nodes.values()):
+            for approval in approvals.pending(self._control):
+                has_acted |= bool(self._name(approval.socket)) and self._decide(approval)
+        if any(node.cancels == "delayed" for node in nodes.values()):
+            for call in self._calls(CallStatus.QUEUED):
+                if nodes[self._name(call.socket)].cancels == "delayed":
+                    cancellations.request(self._control, call.id)
+                    has_acted = True
+        return has_acted
+
+    def _decide(self, approval: Approval) -> bool:
+        node = self.flow.nodes[self._name(approval.socket)]
+        value = value_of(approval.value, self._control) if approval.value else None
+        verdict = values.verdict(node, value, is_repaired=self.is_repaired)
+        if verdict == "cancel":
+            cancellations.request(self._control, approval.id)
+        elif verdict != "ignore":
+            decision = Verdict.APPROVED if verdict == "approve" else Verdict.REJECTED
+            approvals.decide(self._control, approval.id, decision)
+        return verdict != "ignore"
+
+    def note_waits(self, waits: list[Wait]) -> None:
+        for wait in waits:
+            if wait.reason in ("limit", "fair") and (name := self._name(wait.socket)):
+                self.most_held[name] = max(self.most_held[name], wait.count)
+
+    def cancel_waiting(self) -> None:
+        """Cancel the values that wait in the join that the flow has chosen."""
+        if any(node.cancels == "waiting" for node in self.flow.nodes.values()):
+            for call in self._calls(CallStatus.WAITING):
+                if self.flow.nodes[self._name(call.socket)].cancels == "waiting":
+                    cancellations.request(self._control, call.id)
+
+    def cancel_runs(self) -> None:
+        for run in {*self.runs, *(attempt.run for attempt in self.ledger.read())}:
+            with suppress(Refused):  # it has ended
+                cancellations.request_run(self._control, run)
+
+    def repair_and_retry(self) -> None:
+        """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
+        self.ledger.repair_mark.touch()
+        self.is_repaired = True
+        control = self._control
+        which = replays.Choice(filter=CallFilter(limit=_ALL))
+        chosen = replays.failures(control, which) + replays.unrecorded(control, which)
+        chosen = [call for call in chosen if self._name(call.socket)]
+        chosen, _ = replays.by_cancelled_run(control, chosen)
+        chosen, _ = replays.by_removed_socket(control, chosen)
+        replays.retry(control, chosen)
+
+    def observe(self) -> Observed:
+        failed = [
+            ((self._name(call.socket), call.failure.type), call.failure.message)
+            for call in self._calls(CallStatus.FAILED)
+            if call.failure
+        ]
+        omitted = {
+            call.run_id
+            for call in self._calls(CallStatus.CANCELLED)
+            if call.failure and call.failure.type == "omitted"
+        }
+        attempts = self.ledger.read()
+        tagged = {a.run for a in attempts if "tags" in self.flow.nodes[a.socket].keys}
+        return Observed(
+            attempts=attempts,
+            failures=Counter(key for key, _ in failed),
+            messages=dict(failed),
+            omitted=omitted,
+            joins={self._name(row.socket) for row in joins.list_joins(self._control)} - {""},
+            tags={
+                run: {f"{tag.name}={tag.value}" for tag in tags.of_run(self._control, run)}
+                for run in tagged
+            },
+        )

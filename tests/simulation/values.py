@@ -1,0 +1,117 @@
+"""What the generated functions compute. Both they and the interpreter use it.
+
+A value is an object. Its `name` says which calls made it, such as `s3(s2(r0)#1)`, so values are unique, except behind
+an empty list or a schedule. Its `number` selects from the tables of nodes, `key` is the field of joins, and `part` that
+of limits.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from typing import Any
+
+from tests.simulation.graph import Node
+
+Arguments = dict[str, Any]
+_LONGEST_NAME = 150
+_WITHOUT_INPUT = ("incomplete", "StepError")
+"""Failures for which the manual does not say which input their description has."""
+
+
+def first_value(number: int, padding: int = 0) -> dict[str, Any]:
+    """Return the input of a run."""
+    return _value(f"r{number}", number, f"k{number}", 0, padding)
+
+
+def _value(name: str, number: int, key: str, laps: int, padding: int) -> dict[str, Any]:
+    return {
+        "name": name,
+        "number": number,
+        "key": key,
+        "part": f"p{number % 2}",
+        "laps": laps,
+        "past": "2020-01-01 00:00",
+        "padding": "x" * padding,
+    }
+
+
+def text(value: Any) -> str:
+    """Return a value in short. Lists are sorted, because their order is checked separately."""
+    if isinstance(value, list):
+        return f"[{','.join(sorted(map(text, value)))}]"
+    if not isinstance(value, dict):
+        return repr(value)[:40]
+    if "name" in value:
+        return value["name"] + (f"~{len(value['padding'])}" if value["padding"] else "")
+    if "traceback" in value:
+        known = "" if value["type"] in _WITHOUT_INPUT else text(_parts(value))
+        return f"!{value['type']}{known}"
+    if "value" in value:
+        return f"{'rejected' if 'by' in value else 'request'}:{text(value['value'])}"
+    return "{" + ",".join(f"{name}={text(value[name])}" for name in sorted(value)) + "}"
+
+
+def input_text(arguments: Arguments) -> str:
+    """Return the input of a function in short."""
+    return text(arguments["x"] if list(arguments) == ["x"] else arguments)
+
+
+def _parts(value: Any) -> list[Any]:
+    """Return the values in a list, in arguments, or in the description of a failure, request or rejection."""
+    if isinstance(value, list):
+        return [part for item in value for part in _parts(item)]
+    if not isinstance(value, dict):
+        return []
+    if "name" in value:
+        return [value]
+    if "traceback" in value:
+        return [] if value["type"] in _WITHOUT_INPUT else _parts(value["input"])
+    return _parts(value["value"] if "value" in value else list(value.values()))
+
+
+def number_of(value: Any) -> int:
+    return sum(part["number"] for part in _parts(value))
+
+
+def choose(table: Sequence[Any], value: Any) -> Any:
+    """Return the entry of a table for an input; None if the table is empty."""
+    return table[number_of(value) % len(table)] if table else None
+
+
+def field_of(value: Any, name: str) -> Any:
+    """Return a field of a value; None for lists and descriptions."""
+    return value.get(name) if isinstance(value, dict) else None
+
+
+def result(node: Node, arguments: Arguments, index: int | None = None) -> dict[str, Any]:
+    """Return the result of a function, or the value that it yields at an index."""
+    parts = _parts(arguments)
+    inner = input_text(arguments)
+    if len(inner) > _LONGEST_NAME:
+        inner = hashlib.sha256(inner.encode()).hexdigest()[:10]
+    name = f"{node.name}({inner})"
+    number = number_of(arguments)
+    key = min((part["key"] for part in parts), default="none")
+    laps = max((part["laps"] for part in parts), default=0) + (node.lap == "count")
+    if index is not None:
+        return _value(f"{name}#{index}", number + index, f"{key}.{index}", laps, node.padding)
+    return _value(name, number, key, laps, node.padding)
+
+
+def yielded(node: Node, arguments: Arguments) -> list[dict[str, Any]]:
+    """Return the values of a generator, or of a function that returns a list."""
+    return [result(node, arguments, index) for index in range(choose(node.table, arguments))]
+
+
+def passes(node: Node, value: Any) -> bool:
+    """Return the answer of a gate."""
+    if node.lap == "test":
+        return any(part["laps"] % 3 for part in _parts(value))
+    return bool(choose(node.table, value))
+
+
+def verdict(node: Node, value: Any, *, is_repaired: bool) -> str:
+    """Return what a person does at an approval: approve, reject, cancel, or ignore until the repair."""
+    chosen = choose(node.table, value)
+    return "approve" if chosen == "ignore" and is_repaired else chosen
