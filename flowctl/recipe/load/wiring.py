@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import owner
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.networks.naming import (
     dead_queue,
@@ -39,7 +40,7 @@ def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     _check_repeats(whole, notes)
     _check_queues(spec, placed, notes)
     if not networks:
-        _check_gathers(whole, sockets, notes)
+        _check_gathers(spec, whole, sockets, notes)
     _check_cycles(whole, notes)
     _check_waits(spec, whole, notes)
 
@@ -147,9 +148,20 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
 _RENAME = "give the plug a different `name`"
 
 
-def _check_gathers(placed: Placed, sockets: Mapping[str, None], notes: Notes) -> None:
+def completions(processors: Iterable[ProcessorSpec]) -> list[PlugSpec]:
+    """Return the way from `start` to `complete` of each canvas, as if it were a plug."""
+    return [
+        PlugSpec(source=f"{processor.name}.{START}", target=f"{processor.name}.{COMPLETE}")
+        for processor in processors
+        if processor.canvas
+    ]
+
+
+def _check_gathers(
+    spec: NetworkSpec, placed: Placed, sockets: Mapping[str, None], notes: Notes
+) -> None:
     feeding = defaultdict[str, set[str]](set)
-    for _, plug in placed:
+    for plug in (*(plug for _, plug in placed), *completions(spec.processors)):
         feeding[plug.target].add(plug.source)
     for path, plug in placed:
         if not plug.gather:
@@ -172,6 +184,7 @@ def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:
 
 
 def _check_cycles(placed: Placed, notes: Notes) -> None:
+    # Without `completions`: recipes repeat canvases in loops that have no `allow_cycle`.
     edges = defaultdict[str, dict[str, str]](dict)
     for path, plug in placed:
         if not plug.allow_cycle:

@@ -113,3 +113,18 @@ def test_many_canvases_are_each_scanned_only_a_few_times(
     )
     parse("\n".join([head, *chain]))
     assert len(looks) < 4 * len(chain)
+
+
+def test_values_of_a_generator_are_gathered_behind_a_canvas() -> None:
+    recipe = """\
+network: n
+processors:
+  p: {source: {code: 'def f(x): yield x'}, sockets: {each: f, step: f, all: f}}
+  c: {type: pipeline, steps: [p.step]}
+plugs:
+- {from: c.complete, to: p.all, gather: p.each}
+"""
+    assert len(parse(recipe + "- p.each -> c.start").plugs) == 2
+    with pytest.raises(RecipeError) as caught:
+        parse(recipe)
+    assert "nothing flows" in caught.value.problems[0].message
