@@ -7,13 +7,13 @@ leave the network). See `model.embedding`.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from msgspec import structs
+from msgspec import json, structs
 
 from flowctl.errors import NotFound
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.networks.embedding import owner
+from flowctl.model.networks.embedding import declared_spec, owner
 from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.model.networks.nodes import REJECTING, ProcessorType
@@ -21,13 +21,15 @@ from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.copied_plugs import KeptNames, wait_all_sockets
+from flowctl.recipe.load.crossings import Crossing, Ways, effect
 from flowctl.recipe.load.new_names import with_name, with_own_steps
-from flowctl.recipe.load.wiring import reach
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.expression import read, write
 
 Networks = Callable[[str], NetworkSpec | None]
 """Returns a network with its copies of others, or None if there is none of this name."""
+
+_DECIDED = (PlugKind.RESULT, PlugKind.REJECT)
 
 
 class OpenSockets:
@@ -53,11 +55,8 @@ class OpenSockets:
         """The sockets that values enter by."""
         self.exits = [name for name in names if name not in feeding | (steps - fed) | starts]
         """The sockets whose results leave the network."""
-        self._ways = defaultdict[str, set[str]](set)
-        for plug in plugs:
-            self._ways[plug.source].add(plug.target)
-        for start in starts:
-            self._ways[start].add(f"{owner(start)}.{COMPLETE}")
+        self._ways = Ways(processors, plugs)
+        self._data = {name for name in names if self._types[owner(name)] is ProcessorType.DATA}
         self._starts = starts
 
     def find_sockets(self, name: str, others: Mapping[str, str]) -> list[str]:
@@ -75,9 +74,12 @@ class OpenSockets:
     def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
         """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
 
-        From an entry this is everything that follows, from an exit only the socket itself.
+        From an entry this is everything that follows, from an exit only the socket itself. What follows from the
+        request of an approval is no result or rejection, since the value still waits.
         """
-        passed = reach(socket, self._ways) if socket in self.entries else {socket}
+        passed = {socket}
+        if socket in self.entries:
+            passed = self._ways.after(passed, requests=kind not in _DECIDED)
         if kind is PlugKind.RESULT:
             return [name for name in self.exits if name in passed]
         handled = {plug.source for plug in self._plugs if plug.kind is kind} | self._starts
@@ -87,6 +89,24 @@ class OpenSockets:
             for name in passed - handled
             if kind is PlugKind.ERROR or self._types[owner(name)] in senders
         )
+
+    def strangers(
+        self, entry: str, kind: PlugKind, others: Collection[str], shared: Collection[str]
+    ) -> Iterator[tuple[str, str]]:
+        """Yield each exit of an entry with an origin of values that leave there without having passed the entry.
+
+        The origins are the entries `others`, and the sockets that receive requests. Values of the entries
+        `shared` are expected, too. A value that a join combines with one of the entry has passed it.
+        """
+        exits = self.exit_sockets(entry, kind)
+        unexpected = set(self.entries) - {entry, *shared}
+        origins = unexpected.intersection(others)
+        if kind in _DECIDED:
+            origins |= self._ways.requested(self._ways.after([entry, *shared]))
+        running = self._ways.running(unexpected | origins | self._data)
+        for origin in sorted(origins):
+            reached = running & self._ways.after([origin])
+            yield from ((name, origin) for name in exits if name in reached)
 
 
 class Part:
@@ -213,6 +233,30 @@ class Part:
             notes.add(path, message, "plugs inside that network take them all")
         return [self._here(name) for name in found]
 
+    def entry(self, end: str) -> str:
+        """Return the entry that the end of a plug means, by its name in its network; empty if it is none."""
+        name = end.partition(".")[2]
+        found = self._open.find_sockets(name, self.user.open_sockets)
+        is_entry = owner(end) == self.user.name and len(found) == 1
+        return found[0] if is_entry and found[0] in self._open.entries else ""
+
+    def used_entries(self, plugs: Sequence[PlugSpec], outside: Collection[str]) -> set[str]:
+        """Return the entries that plugs name, and those whose copies are among the sockets `outside`."""
+        named = {self.entry(end) for plug in plugs for end in (plug.source, plug.target)}
+        return {name for name in self._open.entries if name in named or self._here(name) in outside}
+
+    def crossings(
+        self, plugs: Sequence[PlugSpec], used: Collection[str], waiting: Collection[str]
+    ) -> Iterator[Crossing]:
+        """Yield the plugs from entries that would receive other values; `waiting` have `wait: all`."""
+        leaving = [(plug, entry) for plug in plugs if (entry := self.entry(plug.source))]
+        for plug, entry in leaving:
+            equal = [name for other, name in leaving if effect(other) == effect(plug)]
+            shared = () if plug.target in waiting else equal
+            for socket, origin in self._open.strangers(entry, plug.kind, used, shared):
+                is_request = origin not in self._open.entries
+                yield Crossing(plug, self._network, socket, origin, is_request)
+
 
 def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
     """Return the concurrency of a copy: what users or the scheduler set, until that of the original changes."""
@@ -250,6 +294,7 @@ def expand_networks(
     outer = defaultdict[str, list[PlugSpec]](list)
     placed: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
+    repeated = _repeated_carriers(spec.plugs, parts, wait_all_sockets(spec.processors))
     for path, plug in zip(paths, spec.plugs, strict=True):
         ends = [
             owner(end) for end in (plug.source, plug.target, plug.gather) if owner(end) in parts
@@ -257,6 +302,7 @@ def expand_networks(
         if ends:
             outer[ends[0]].append(plug)
         made = carriers(path, plug, parts, notes)
+        made = [carrier for carrier in made if plug_name(carrier) not in repeated]
         placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in made]
     _check_names(spec, copies, notes)
     if notes.problems:
@@ -272,6 +318,68 @@ def expand_networks(
     )
     check(found, notes, plug_paths=[path for path, _ in placed])
     return in_order(found)
+
+
+def _repeated_carriers(
+    plugs: Sequence[PlugSpec], parts: Mapping[str, Part], waiting: Collection[str]
+) -> set[str]:
+    """Return the names of the carriers that would deliver a value twice: equal plugs from entries share an exit."""
+    names = defaultdict[tuple[str, bytes], list[str]](list)
+    for plug in plugs:
+        part = parts.get(owner(plug.source))
+        if part and part.entry(plug.source) and plug.target not in waiting:
+            twins = [other for other in plugs if other.source == plug.source]
+            # Plugs from one entry that differ only in their names are meant to deliver twice.
+            number = [other for other in twins if effect(other) == effect(plug)].index(plug)
+            for carrier in carriers("", plug, parts, Notes()):
+                key = carrier.source, json.encode([effect(carrier), number])
+                names[key].append(plug_name(carrier))
+    return {name for equal in names.values() for name in sorted(equal)[1:]}
+
+
+def find_crossings(
+    spec: NetworkSpec, networks: Networks, outside: Collection[str] = ()
+) -> Iterator[tuple[str, Crossing]]:
+    """Yield the crossings of a declared network and of those in it, each with the processor that contains it.
+
+    `outside` are its entries that a network around it uses.
+    """
+    waiting = wait_all_sockets(spec.processors)
+    for name, part in parts_of(spec, networks, Notes()).items():
+        used = part.used_entries(spec.plugs, outside)
+        yield from ((name, found) for found in part.crossings(spec.plugs, used, waiting))
+        if inner := networks(part.user.network):
+            deeper = find_crossings(declared_spec(inner), networks, used)
+            yield from ((name, found) for _, found in deeper)
+
+
+def check_crossings(
+    spec: NetworkSpec, networks: Networks, notes: Notes, *, plug_paths: Sequence[str] = ()
+) -> None:
+    """Report the plugs from entries that would receive values that did not pass their entry."""
+    paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
+    for user, crossing in find_crossings(spec, networks):
+        path = f"processors.{user}.network"
+        if crossing.plug in spec.plugs:
+            path = f"{paths[spec.plugs.index(crossing.plug)]}.from"
+        if not notes.has(path):
+            notes.add(path, crossing.message, crossing.remedy)
+
+
+def new_crossings(spec: NetworkSpec, networks: Networks, present: NetworkSpec) -> list[Crossing]:
+    """Return the crossings of a declared network that `present`, with its copies, does not have already."""
+
+    def copied(user: str, crossing: Crossing) -> tuple[str, str, str]:
+        return crossing.plug.kind, f"{user}-{crossing.origin}", f"{user}-{crossing.exit}"
+
+    if not (found := list(find_crossings(spec, networks))):
+        return []
+    # `networks` may have changed since, so the ways must be in the present copies, too.
+    ways = Ways(present.processors, present.plugs)
+    before = [copied(*item) for item in find_crossings(declared_spec(present), networks)]
+    known = Counter(key for key in before if key[2] in ways.after([key[1]]))
+    new = Counter(copied(*item) for item in found) - known
+    return [crossing for user, crossing in found if copied(user, crossing) in new]
 
 
 def parts_of(spec: NetworkSpec, networks: Networks, notes: Notes) -> dict[str, Part]:

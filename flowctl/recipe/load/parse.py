@@ -19,7 +19,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.applications import Discover, with_applications, with_socket_names
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
-from flowctl.recipe.load.embedding import Networks, expand_networks
+from flowctl.recipe.load.embedding import Networks, check_crossings, expand_networks
 from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
@@ -125,6 +125,7 @@ def build_checked(
     check(built.spec, notes, plug_paths=built.plug_paths, read=read)
     if networks and not notes.problems:
         expand_networks(built.spec, networks, notes, plug_paths=built.plug_paths)
+        check_crossings(built.spec, networks, notes, plug_paths=built.plug_paths)
     return in_order(built.spec)
 
 

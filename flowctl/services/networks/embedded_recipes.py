@@ -11,7 +11,13 @@ from msgspec import structs
 from flowctl.errors import NotFound, RecipeError, SchemaMismatch, StateUnavailable
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.embedding import Networks, entry, expand_networks, with_copies
+from flowctl.recipe.load.embedding import (
+    Networks,
+    check_crossings,
+    entry,
+    expand_networks,
+    with_copies,
+)
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
@@ -57,6 +63,7 @@ def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
 def _expand(recipe: Recipe, networks: Networks) -> NetworkSpec:
     notes = Notes()
     found = expand_networks(recipe.spec, networks, notes)
+    check_crossings(recipe.spec, networks, notes)
     if notes.problems:
         raise RecipeError(notes.in_order(), source=recipe.source)
     return found

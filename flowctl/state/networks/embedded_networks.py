@@ -57,7 +57,7 @@ def _has_copies(database: Database, network: str) -> bool:
 
 def _expand(database: Database, spec: NetworkSpec, present: NetworkSpec | None) -> NetworkSpec:
     """Return a declared network with its copies of others."""
-    from flowctl.recipe.load.embedding import expand_networks
+    from flowctl.recipe.load.embedding import expand_networks, new_crossings
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
     @cache
@@ -71,6 +71,9 @@ def _expand(database: Database, spec: NetworkSpec, present: NetworkSpec | None) 
     found = expand_networks(spec, find, notes, present=present)
     for problem in notes.in_order():
         raise Refused(problem.message, remedy=problem.remedy)
+    # Only new ones: what an earlier release accepted can still be changed and restored.
+    for crossing in new_crossings(spec, find, present) if present else ():
+        raise Refused(crossing.message, remedy=crossing.remedy)
     return found
 
 
