@@ -74,7 +74,7 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     argument, message = _argument(item), item.message
     rule, needed = item.route.socket.spec.join, item.route.waits or needs(arguments)
     if rule.field and not argument:
-        argument = answered_argument(needed, item.route.plugged)
+        argument = answered_argument(needed, item.route.plugged, item.route.linked)
     needed = needed or (argument,)
     together = tuple(message.together.split(",")) if message.together else ()
     _check_names(item, together or (argument,), arguments)

@@ -125,6 +125,8 @@ class CallRoute:
 
     plugged: frozenset[str] = frozenset()
     """The arguments of the socket that plugs fill."""
+    linked: frozenset[str] = frozenset()
+    """The arguments that plugs of other networks fill, if the socket joins by a field."""
 
     @cached_property
     def delayed_targets(self) -> dict[str, str]:

@@ -159,6 +159,7 @@ class Triage:
             plugged=frozenset(
                 plug.spec.argument for plug in assignment.inbound if plug.spec.target == socket.name
             ),
+            linked=assignment.linked.get(socket.name, frozenset()),
             generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,

@@ -61,13 +61,19 @@ def field_key(field: str) -> str:
     return FIELD_KEY + derived_id("join", field)
 
 
-def answered_argument(needed: Sequence[str], plugged: Collection[str]) -> str:
+def answered_argument(
+    needed: Sequence[str], plugged: Collection[str], linked: Collection[str] = ()
+) -> str:
     """Return the argument that a value without one fills in a join by a field: the only one without a plug.
+
+    `plugged` are filled by plugs of the socket's network, and `linked` by those of others. If all have a plug,
+    it is the only one that the socket's network does not fill.
 
     Raises:
         Malformed: there is no such argument, or more than one.
     """
     free = [name for name in needed if name not in plugged]
+    free = [name for name in free if name not in linked] or free
     if len(free) != 1:
         raise Malformed(f"the value must be sent for an argument: {' or '.join(free or needed)}")
     return free[0]

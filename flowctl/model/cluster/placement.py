@@ -31,6 +31,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """Names of the plugs of streams that must not wait for their queues: these may wait for the stream."""
     generators: dict[str, str] = {}
     """The IDs of the sockets whose values the inbound plugs gather, by name."""
+    linked: dict[str, frozenset[str]] = {}
+    """The arguments that plugs of other networks fill, by socket that joins by a field."""
     queues: dict[str, str] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
     priorities: dict[str, tuple[str, ...]] = {}

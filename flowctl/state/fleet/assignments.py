@@ -55,6 +55,8 @@ def _of_network(
     near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
     plugs = flow_queries.plugs(database, PlugRow.network == network, near)
     others = network_links.from_network(database, network)
+    by_field = {socket.name for socket in sockets if socket.spec.join.field}
+    linked = network_links.filled_arguments(database, network) if by_field else {}
     gathered = _gathering_plugs(database, network)
     gathered_streams, unpaced = _stream_plugs(database, network, sockets)
     generators = _generators(database, network, plugs)
@@ -88,6 +90,7 @@ def _of_network(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
                 generators={name: id_ for name, id_ in generators.items() if name in gathers},
+                linked={name: linked[name] for name in own & by_field & linked.keys()},
                 queues=all_queues,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),

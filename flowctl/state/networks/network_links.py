@@ -45,6 +45,15 @@ def from_network(database: Database, network: str) -> list[Plug]:
     ]
 
 
+def filled_arguments(database: Database, network: str) -> dict[str, frozenset[str]]:
+    """Return the arguments that plugs of other networks fill, by the socket of this one."""
+    found = defaultdict[str, frozenset[str]](frozenset)
+    for plug in links(database):
+        if plug.spec.argument and plug.spec.target.startswith(f"{network}/"):
+            found[plug.spec.target.removeprefix(f"{network}/")] |= {plug.spec.argument}
+    return dict(found)
+
+
 def check_links(database: Database, changes: Changes) -> None:
     """Check the plugs between networks after changes were carried out.
 
