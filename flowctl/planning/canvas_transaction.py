@@ -18,10 +18,11 @@ from flowctl.model.calls.canvas import (
     around,
     path_text,
     place_id,
+    result_id,
 )
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import MAX_SENT, Value
-from flowctl.model.ids import CallId, RunId, child_call_id, derived_id
+from flowctl.model.ids import CallId, RunId, derived_id
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
     Arrive,
@@ -99,7 +100,7 @@ class CanvasChanges:
             self._break(canvas, Break((), _too_large("result", value)), cause)
         else:
             self.ended.append((canvas, value))
-            self._exit(canvas, cause, value, child_call_id(canvas.id, "complete", 0))
+            self._exit(canvas, cause, value, result_id(canvas.id))
 
     def _break(self, canvas: Canvas, move: Break, cause: CallId) -> None:
         failure = move.failure
@@ -131,9 +132,12 @@ class CanvasChanges:
                 call, status=status, finished_at=self.now, duration=0.0
             )
 
-    def exit_broken(self, canvas: Canvas, cause: CallId, failure: Failure) -> None:
-        """Send the failure of a canvas over the plugs of its processor."""
-        call_id = CallId(derived_id("broken", canvas.id, cause, str(failure.attempt)))
+    def exit_broken(
+        self, canvas: Canvas, cause: CallId, failure: Failure, earlier: int = 0
+    ) -> None:
+        """Send the failure of a canvas over the plugs of its processor, after `earlier` ones that were retried."""
+        number = f"{failure.attempt}.{earlier}" if earlier else str(failure.attempt)
+        call_id = CallId(derived_id("broken", canvas.id, cause, number))
         self._exit(canvas, cause, Value(json.encode(failure), FAILURE), call_id)
 
     def _exit(self, canvas: Canvas, cause: CallId, value: Value, call_id: CallId) -> None:

@@ -203,7 +203,7 @@ def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -
         broken = parallel(flow.a.inc, flow.a.brittle).send(1)
         until(lambda: flow.handle(broken.id).done, "it fails")
         result = scene.cluster.invoke("-n", "sums", "errors", "retry", broken.id)
-        assert "replay or retry a step of it" in result.stderr
+        assert "1 call sent again" in result.stderr
         scene.open_gate()
         scene.command(
             "errors",

@@ -15,7 +15,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests import stores
+from tests import canvases, stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
@@ -118,6 +118,28 @@ def test_hosts_continue_the_calls_of_others(team: Team) -> None:
         assert store.traffic.retries.reopen(["failed_h2"]) == 1
         again = [stores.finished_commit(id_, agent="h1") for id_ in ("failed_h2", "running_h2")]
         assert store.traffic.recorder.commit(again).won == {"failed_h2", "running_h2"}
+
+
+@pytest.mark.parametrize("role", [Role.OPERATOR, Role.AGENT])
+def test_retry_of_a_step_closes_the_report_of_another_host(team: Team, role: Role) -> None:
+    recorder, root = team.owner.traffic.recorder, f"root_{role}"
+    launch = canvases.launch_commit(
+        canvases.pipeline(canvases.step("a.mark")), 5, root, exit="shop.c.complete"
+    )
+    (step,) = recorder.commit([launch]).next_steps[root]
+    recorder.commit([canvases.failure_commit(step)])
+    failed = {"status": CallStatus.FAILED, "result": None, "agent": "h2"}
+    recorder.commit([stores.finished_commit("report", socket="c.complete", parent=root, **failed)])
+    name = "hosts_h1" if role is Role.AGENT else "hosts_person"
+    if role is not Role.AGENT:
+        team.add(name, role)
+    with team.store(name) as store:
+        store.traffic.retries.reopen([step.message.id])
+    assert team.owner.traffic.calls.get("report").status is CallStatus.SUPERSEDED
+    hiding = (
+        "UPDATE call SET status = 'superseded', failure = NULL, error = '' WHERE id = 'failed_h2'"
+    )
+    assert team.refusals(name, [hiding])
 
 
 def test_a_host_can_get_a_new_account(team: Team) -> None:

@@ -41,7 +41,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, replays, reported_failures
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -246,15 +246,21 @@ def retry(
         if not chosen:
             _refuse_unknown(control, which)
         if not names:
+            chosen, reports = reported_failures.by_cause(control, chosen)
             chosen, ended = replays.by_cancelled_run(control, chosen)
             chosen, gone = replays.by_removed_socket(control, chosen)
-            for skipped, why in ((ended, "cancelled runs"), (gone, "removed sockets")):
+            for skipped, why in (
+                (ended, "of cancelled runs"),
+                (gone, "of removed sockets"),
+                (reports, "of gathers, joins or canvases that cannot run"),
+            ):
                 if skipped:
-                    print_message(session.flags, f"{plural(len(skipped), 'call')} of {why} skipped")
+                    print_message(session.flags, f"{plural(len(skipped), 'call')} {why} skipped")
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None
-        _show_repeats(session, control, replays.retry(control, chosen, given), "sent again")
+        repeats = replays.retry(control, chosen, given, named=bool(names))
+        _show_repeats(session, control, repeats, "sent again")
 
 
 @app.command(name="rm", epilog="flowctl errors rm --before 7d")

@@ -23,7 +23,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.declarations import CommandOption, RecipeKey
-from flowctl.model.ids import CallId, descendant_id
+from flowctl.model.ids import CallId, child_call_id, descendant_id
 from flowctl.model.states import CallStatus
 
 Path = tuple[int, ...]
@@ -202,6 +202,19 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
+
+
+class Breakage(Struct, frozen=True):
+    """The node at which a canvas has failed."""
+
+    pointer: Pointer
+    cause: CallId
+    """The step that failed or was cancelled. If the canvas could not use a value, the call that produced it."""
+
+
+def result_id(canvas: CallId) -> CallId:
+    """Return the ID of the call of `complete` that receives the result; others report failures."""
+    return child_call_id(canvas, COMPLETE, 0)
 
 
 class Launch(Struct, frozen=True, kw_only=True):

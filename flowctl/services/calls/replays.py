@@ -2,6 +2,7 @@
 
 A failed call whose message is a dead letter is retried as the same call. If an error plug received the
 failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input.
+A failure that only reports others stands for these; see `reported_failures`.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.canvas import Pointer
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.replay_plans import repeat_id
@@ -28,7 +30,7 @@ from flowctl.model.networks.gather_paths import enclosing_scatters
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import schedules
+from flowctl.services.calls import reported_failures, schedules
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -206,24 +208,31 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
 
 
 def retry(
-    control: Control, calls: Sequence[Call], edited: Payload | None = None, *, once: bool = False
+    control: Control,
+    calls: Sequence[Call],
+    edited: Payload | None = None,
+    *,
+    once: bool = False,
+    named: bool = False,
 ) -> list[Repeat]:
     """Retry failed calls with `edited` as their input, or each with its own.
 
     With `once`, one without a dead letter runs only once, however often this is called.
+    For a canvas, its failed steps are retried. A report without such a step is skipped, unless the user has
+    `named` the calls.
 
     Raises:
         NotFound: the socket of one was removed.
         Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
-            recorded (those before it are retried); or all are canvases that are not in a recipe
-            (retry their steps instead).
+            recorded (those before it are retried); or a named one only reports a failure,
+            and has no failed step or is `edited`.
         TimedOut: the dead letter of one has not reached its queue.
     """
+    if named:
+        reported_failures.refuse_reports(control, calls, is_edited=edited is not None)
+    calls, _ = reported_failures.by_cause(control, calls)
     present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
-    calls = list({call.id: call for call in calls}.values())  # without duplicates
-    if calls and all(_is_pattern(call) for call in calls):
-        raise _not_in_recipe(calls[0])
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
     if edited and calls:
@@ -260,13 +269,29 @@ def _retry(
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
         around = scatters(control, socket) if rest else ()
+        broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
+        pointers = {breakage.cause: breakage.pointer for breakage in broken}
         for call in rest:
             value, due = _input_of(control, call, edited), schedules.due_of(control, call)
             message = new_message(control, call, value, due, run_id=call.run_id, once=once)
             message = structs.replace(message, parent=call.parent, plug=call.plug)
+            if pointer := pointers.get(call.id):
+                message = _in_canvas(control, call, message, pointer)
             _send(control, socket, in_single_scatters(message, around))
-            note(control, "sent again", [(call, f"as {message.id}")])
+            if message.id != call.id:
+                note(control, "sent again", [(call, f"as {message.id}")])
             yield Repeat(old=call, id=message.id, run_id=call.run_id)
+
+
+def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer) -> Message:
+    """Prepare the retry of a call that has failed a canvas and has no dead letter; return its message."""
+    retries = control.store.traffic.retries
+    if pointer.canvas == call.id:  # the canvas could not use its input, and starts again
+        return structs.replace(message, canvas=retries.abandon_canvas(call.id))
+    retries.reopen([call.id])
+    return structs.replace(
+        message, id=call.id, replays="", attempt=call.attempt, canvas=pointer.text(), again=True
+    )
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:

@@ -26,7 +26,7 @@ from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
 from flowctl.planning.replay_joins import Lack, join_sockets
-from flowctl.services.calls import publishing, replays, schedules
+from flowctl.services.calls import publishing, replays, reported_failures, schedules
 from flowctl.services.calls.replays import Repeat
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -251,8 +251,11 @@ def carry_out(
     control.may_write(Right.SEND, *{network for network, _ in by_socket} | joins)
     call_changes.check_locks(control, planned.calls)
     failed = [call for call in planned.calls if call.status is CallStatus.FAILED]
+    steps = reported_failures.failed_steps(control, failed)
     found = replays.retry(control, failed, once=True) if failed else []
     replays.note(control, "replayed", [(r.old, _IN_RUN) for r in found if r.id == r.old.id])
+    # A canvas continues with its retried steps, so a second plan must not start it again.
+    replays.note(control, "replayed", [(call, _IN_RUN) for call in failed if steps.get(call.id)])
     retried = len(found)
     try:
         for (network, name), calls in by_socket.items():

@@ -249,7 +249,8 @@ RULES: dict[str, Rule] = {
             # A host continues the calls of others, but does not change their outcome.
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
         },
-        updated=f"{OF_HOST} OR status IN {CONTINUED}",
+        updated=f"{OF_HOST} OR status IN {CONTINUED}"
+        " OR status = 'superseded' AND right(socket, 9) = '.complete'",  # a canvas continues
     ),
     "result": Rule(
         _refers("result.call_id", "call", "id"),

@@ -196,6 +196,9 @@ DECLARE
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))
         WHEN NEW.status IN ('queued', 'received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
+        -- The retry of a step closes the report that its canvas has failed.
+        WHEN NEW.status = 'superseded' THEN OLD.status = 'failed' AND right(OLD.socket, 9) = '.complete'
+            AND NEW.finished_at = OLD.finished_at AND NEW.failure IS NULL AND NEW.error = ''
         ELSE FALSE
     END;
 BEGIN

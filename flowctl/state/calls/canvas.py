@@ -11,16 +11,20 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 
-from peewee import fn
+from peewee import SQL, fn
 
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import (
+    COMPLETE,
+    Breakage,
     Canvas,
     Funnel,
     Path,
     Pipeline,
+    Pointer,
     answer_of,
     around,
+    children,
     complaint_of,
     nodes,
     path_text,
@@ -111,6 +115,50 @@ class Canvases:
             paths[CallId(canvas)].append(read_path(path) or ())
         for id_, (canvas, _) in self._lock(paths).items():
             self._clear_failures(canvas, paths[id_])
+
+    def breakages(self, canvases: Sequence[str], causes: Sequence[str]) -> list[Breakage]:
+        """Return where these canvases have failed, and where these calls have failed a canvas."""
+        fields = (CanvasFailureRow.canvas, CanvasFailureRow.path, CanvasFailureRow.call_id)
+        conditions = [CanvasFailureRow.canvas.in_(some) for some in chunks(canvases)]
+        conditions += [CanvasFailureRow.call_id.in_(some) for some in chunks(causes)]
+        return [
+            Breakage(Pointer(canvas, read_path(path) or ()), cause)
+            for condition in conditions
+            for canvas, path, cause in select(self._database, fields, condition, order=fields[:2])
+        ]
+
+    def abandon(self, id_: CallId) -> str:
+        """Close the reports of a canvas that starts again as another call; return its pointer in an outer one."""
+        canvas = self._trees([id_]).get(id_)
+        if canvas is None:
+            return ""
+        self._close_reports(canvas)
+        return canvas.outer
+
+    def _reports(self, canvas: Canvas, status: CallStatus) -> list[CallId]:
+        """Return the calls of `complete` with a status, while the canvas has no result."""
+        if not canvas.exit:
+            return []
+        where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
+        rows = select(self._database, [CallRow.id, CallRow.socket], *where)
+        named = [id_ for id_, socket in rows if socket.endswith(f".{COMPLETE}")]
+        if not named:
+            return []
+        # A step may be a socket of the same name.
+        is_root = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == ""]
+        totals = select(self._database, [CanvasNodeRow.total], *is_root)
+        count = max([len(children(canvas.program)), *(total for (total,) in totals)])
+        steps = {place_id(canvas.id, (index,)) for index in range(count)}
+        return [id_ for id_ in named if id_ not in steps]
+
+    def _close_reports(self, canvas: Canvas) -> None:
+        """Supersede the calls that reported the failure of a canvas, and continue the canvas around it."""
+        if reports := self._reports(canvas, CallStatus.FAILED):
+            update(
+                self._database, CallRow, [CallRow.id.in_(reports)],
+                status=CallStatus.SUPERSEDED, failure=None, error="",
+            )  # fmt: skip
+            self.reopen(reports)
 
     def _trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
         """Return canvases by id, from the cache if possible."""
@@ -223,7 +271,8 @@ class Canvases:
     def _write(self, changes: CanvasChanges) -> None:
         for canvas, path, cause, failure in changes.broken:
             if self._break(canvas, path, cause, failure, changes.now):
-                changes.exit_broken(canvas, cause, failure)
+                earlier = self._reports(canvas, CallStatus.SUPERSEDED)
+                changes.exit_broken(canvas, cause, failure, len(earlier))
                 changes.answers.append(complaint_of(canvas, failure))
         put(self._database, changes.outgoing)
         write_calls(self._database, changes.opened.values())
@@ -310,6 +359,7 @@ class Canvases:
             self._database, CallRow, is_failed,
             status=CallStatus.WAITING, finished_at=None, failure=None, error="",
         )  # fmt: skip
+        self._close_reports(canvas)
 
 
 def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:

@@ -9,6 +9,8 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.model.calls.calls import Event
+from flowctl.model.calls.canvas import Breakage
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.bulk_sql import chunks
@@ -45,6 +47,18 @@ class RetriedCalls(Repository):
             for some in chunks(ids)
         )
         return {id_ for rows in found for (id_,) in rows}
+
+    @reading
+    def breakages(
+        self, *, canvases: Sequence[str] = (), causes: Sequence[str] = ()
+    ) -> list[Breakage]:
+        """Return where these canvases have failed, and where these calls have failed a canvas."""
+        return Canvases(self.database).breakages(canvases, causes)
+
+    @writing
+    def abandon_canvas(self, id_: CallId) -> str:
+        """Close the reports of a canvas that starts again as another call; return its pointer in an outer one."""
+        return Canvases(self.database).abandon(id_)
 
     @writing
     def _reopen(self, /, ids: Sequence[str], condition: Any, **values: Any) -> int:

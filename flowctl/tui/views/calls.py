@@ -57,7 +57,7 @@ def _again(control: Control, target: Target, argument: str) -> str:
     edited = calls.json_payload(argument)
     old = calls.find(control, target.name)
     if old.status is CallStatus.FAILED:
-        replays.retry(control, [old], edited)
+        replays.retry(control, [old], edited, named=True)
         return f"{old.id[:12]} runs again with a new input"
     found = replays.replay(control, old.id, edited)
     return f"{old.id[:12]} runs again with a new input as {found.id[:12]}"
@@ -75,7 +75,7 @@ def _replay(control: Control, target: Target, _argument: str) -> str:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    replays.retry(control, [calls.find(control, target.name)])
+    replays.retry(control, [calls.find(control, target.name)], named=True)
     return f"{target.name[:12]} retried in its run"
 
 

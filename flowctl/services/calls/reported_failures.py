@@ -1,0 +1,120 @@
+"""Failures that only report others, and the failed calls that a retry runs in their place.
+
+When a step fails, so do the call of its canvas, the call of `complete` if the canvas is a processor, and the
+canvases around it. A gather or join fails as `incomplete`. To run one of these again would repeat what succeeded.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+
+from flowctl.errors import Refused
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Pointer, result_id
+from flowctl.model.calls.messages import INCOMPLETE
+from flowctl.model.ids import CallId
+from flowctl.model.networks.embedding import owner
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+
+
+def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Return the calls that a retry of these runs, each once, and the reports for which it runs none."""
+    steps = failed_steps(control, calls)
+    causes = {cause.id: cause for call in calls for cause in steps.get(call.id, [call])}
+    return list(causes.values()), [call for call in calls if steps.get(call.id) == []]
+
+
+def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:
+    """Refuse reports without a failed step, and all reports if the input is replaced.
+
+    Raises:
+        Refused: one of the calls is such a report.
+    """
+    found = failed_steps(control, calls)
+    for call in (call for call in calls if call.id in found):
+        steps = found[call.id]
+        if _is_incomplete(call):
+            raise Refused(
+                f"call {call.id} of {call.socket} did not run, because a value is missing",
+                remedy=f"retry the failed value instead, which flowctl trace {call.id} shows",
+            )
+        if not steps:
+            raise Refused(
+                f"call {call.id} reports the failure of a canvas that has no failed step to retry",
+                remedy=f"send the canvas again, which repeats all steps: see flowctl trace {call.id}",
+            )
+        if is_edited:
+            raise Refused(
+                f"call {call.id} only reports the failure of {steps[0].socket}, so its input cannot be changed",
+                remedy=f"name that call instead: {steps[0].id}",
+            )
+
+
+def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
+    """Return the failed steps behind each of these calls that is a report, also those of inner canvases."""
+    found: dict[CallId, list[Call]] = {call.id: [] for call in calls if _is_incomplete(call)}
+    canvases = _canvases(control, calls)
+    if not canvases:
+        return found
+    broken = defaultdict[CallId, list[Breakage]](list)
+    for breakage in control.store.traffic.retries.breakages(canvases=sorted({*canvases.values()})):
+        broken[breakage.pointer.canvas].append(breakage)
+    causes = _causes(control, [breakage for some in broken.values() for breakage in some])
+    for call in (call for call in calls if call.id in canvases):
+        breakages = broken[canvases[call.id]]
+        steps = [step for breakage in breakages for step in causes.get(breakage.cause, ())]
+        # Without a breakage, `start` has failed before the launch, unless its failure is that of a step.
+        is_own = call.id == canvases[call.id] and "." in call.socket and not _names_another(call)
+        may_restart = [step.id for step in steps] == [call.id]
+        if not may_restart and (breakages or not is_own):
+            found[call.id] = steps
+    return found
+
+
+def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, list[Call]]:
+    """Return the calls to retry for the causes of breakages; none for steps that succeeded or were cancelled."""
+    ended = control.store.traffic.calls.ended_calls([breakage.cause for breakage in breakages])
+    failed = [call for call in ended if call.status is CallStatus.FAILED]
+    canvases = {breakage.pointer.canvas for breakage in breakages}
+    own = {breakage.cause for breakage in breakages if breakage.cause == breakage.pointer.canvas}
+    steps = [call for call in failed if call.id not in own]
+    inner = failed_steps(control, steps)
+    found = {call.id: inner.get(call.id, [call]) for call in steps}
+    # A canvas of a recipe that could not use its input has started no step, so it may start again.
+    roots = [call for call in failed if call.id in canvases and "." in call.socket]
+    unstarted = [call for call in roots if Breakage(Pointer(call.id, ()), call.id) in breakages]
+    retried = {(new.replays, new.run_id) for new in control.store.traffic.calls.replays([*own])}
+    return found | {call.id: [call] for call in unstarted if (call.id, call.run_id) not in retried}
+
+
+def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
+    """Return the canvas of each call that represents one, or that has received its failure."""
+    found = {call.id: call.id for call in calls if "." not in call.socket}
+    ends = [call for call in calls if call.socket.partition(".")[2] in (START, COMPLETE)]
+    if not ends:
+        return found
+    processors = control.store.flows.processors()
+    known = {
+        (processor.network, processor.name) for processor in processors if processor.spec.canvas
+    }
+    present = renamed_queues.present_sockets(control, ends)
+    for call in ends:
+        network, socket = present[call.id]
+        if (network, owner(socket)) not in known:
+            continue
+        if socket.endswith(f".{START}"):
+            found[call.id] = call.id
+        elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
+            found[call.id] = CallId(call.parent)
+    return found
+
+
+def _names_another(call: Call) -> bool:
+    return call.failure is not None and call.failure.call_id not in ("", call.id)
+
+
+def _is_incomplete(call: Call) -> bool:
+    return call.failure is not None and call.failure.type == INCOMPLETE
