@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import owner
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.networks.naming import (
     dead_queue,
@@ -151,14 +151,20 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
 _RENAME = "give the plug a different `name`"
 
 
+def completions(processors: Iterable[ProcessorSpec]) -> list[PlugSpec]:
+    """Return the way from `start` to `complete` of each canvas, as if it were a plug."""
+    return [
+        PlugSpec(source=f"{processor.name}.{START}", target=f"{processor.name}.{COMPLETE}")
+        for processor in processors
+        if processor.canvas
+    ]
+
+
 def _check_gathers(
     spec: NetworkSpec, placed: Placed, sockets: Mapping[str, None], notes: Notes
 ) -> None:
     feeding = defaultdict[str, set[str]](set)
-    for processor in spec.processors:
-        if processor.canvas:
-            feeding[f"{processor.name}.{COMPLETE}"].add(f"{processor.name}.{START}")
-    for _, plug in placed:
+    for plug in (*(plug for _, plug in placed), *completions(spec.processors)):
         feeding[plug.target].add(plug.source)
     for path, plug in placed:
         if not plug.gather:
@@ -181,6 +187,7 @@ def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:
 
 
 def _check_cycles(placed: Placed, notes: Notes) -> None:
+    # Without `completions`: recipes repeat canvases in loops that have no `allow_cycle`.
     edges = defaultdict[str, dict[str, str]](dict)
     for path, plug in placed:
         if not plug.allow_cycle:

@@ -56,6 +56,8 @@ def _of_network(
     near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
     plugs = flow_queries.plugs(database, PlugRow.network == network, near)
     others = network_links.from_network(database, network)
+    by_field = {socket.name for socket in sockets if socket.spec.join.field}
+    linked = network_links.filled_arguments(database, network) if by_field else {}
     collectors = read_collectors(database, network)
     unpaced = _unpaced_plugs(database, network, sockets)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
@@ -83,6 +85,7 @@ def _of_network(
                 targets=tuple(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
+                linked={name: linked[name] for name in own & by_field & linked.keys()},
                 queues=all_queues,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),
