@@ -20,7 +20,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.approvals import store_approvals
-from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
+from agentd.worker.commit.batches import Commit, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.recording import record_keyed_tags, record_tags
 from agentd.worker.commit.streams import commit_values, end_stream
 from agentd.worker.executors.batch_outcomes import divide
@@ -194,7 +194,7 @@ class LocalQueue:
             self._admit(self._admissions[held.queue], calls)
 
     def _admit(self, admission: Admission, calls: list[ActiveCall]) -> None:
-        while calls or admission.waiting or admission.held:
+        while calls or admission.waiting or admission.held or admission.reading.entries:
             self._admission_time += admission.next_start(self._admission_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._admission_time))
 
@@ -207,6 +207,9 @@ class LocalQueue:
         self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
+        self._ended += delay_commits(decisions.early)
+        for call in decisions.reads:
+            self._runners[call.route.queue].values.add_fields(call)
         for call in decisions.fetches[:1]:
             self._runners[call.route.queue].values.prepare(call)
         for call, held in decisions.holds:

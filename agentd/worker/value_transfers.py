@@ -62,6 +62,8 @@ class ValueTransfers:
         self.users: dict[int, tuple[ActiveCall, set[str]]] = {}
         """The calls that have values, by their identity, with the IDs of these."""
         self._requested: set[int] = set()
+        self._reading: dict[int, threading.Event] = {}
+        """Ends the attempts to read the fields of a call; by the identity of the call."""
         self._queue: deque[tuple[Future[Any] | None, Callable[[], None] | None]] = deque()
         """What follows when a transfer, and all before it, are complete."""
         self._streamed: set[tuple[int, str]] = set()
@@ -103,6 +105,21 @@ class ValueTransfers:
         except Exception as error:  # noqa: BLE001 - else the call would wait forever
             fetched = _failure(error)
         self._inbox.post(partial(setattr, call, "fetched", fetched))
+
+    def read_fields(self, calls: Iterable[ActiveCall]) -> None:
+        """Add the values of their `unread` fields to these calls, and wake the worker."""
+        for call in calls:
+            self._use(call, ())
+            stop = self._reading[id(call)] = threading.Event()
+            self._fetching.submit(self._read_fields, call, stop)
+
+    def _read_fields(self, call: ActiveCall, stop: threading.Event) -> None:
+        try:
+            fields = self._persist(ValueFolder.read_fields, call.unread, stop)
+        except Exception as error:  # noqa: BLE001 - else the call would wait forever
+            fields = _failure(error)
+        if not stop.is_set():
+            self._inbox.post(partial(call.add_fields, fields))
 
     def pass_on(
         self, ended: Sequence[EndedCall], then: Callable[[Sequence[EndedCall]], None]
@@ -197,6 +214,8 @@ class ValueTransfers:
         for call in calls:
             if user := self.users.pop(id(call), None):
                 self._requested.discard(id(call))
+                if stop := self._reading.pop(id(call), None):
+                    stop.set()
                 self._recent |= user[1]
                 large |= user[1] if full_size(call.input.body) > _KEPT else set()
                 for name in user[1] & self._stops.keys():
@@ -239,7 +258,7 @@ class ValueTransfers:
     def close(self) -> None:
         """Give up the transfers that wait; their messages are delivered again."""
         self._queue.clear()
-        for stop in (self._stopping, *self._stops.values()):
+        for stop in (self._stopping, *self._stops.values(), *self._reading.values()):
             stop.set()
         for pool in (self._fetching, self._storing, self._background):
             pool.shutdown(wait=False, cancel_futures=True)

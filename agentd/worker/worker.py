@@ -17,7 +17,7 @@ from agentd.execution.identity import Identity, read_identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
-from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
+from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.commit.requests import CallRequest
@@ -201,7 +201,8 @@ class Worker:
         return self._next_work()
 
     def _proceed(self) -> None:
-        if self._admission.waiting or self._admission.held or self._admission.canary:
+        admission = self._admission
+        if admission.waiting or admission.held or admission.canary or admission.reading.entries:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
@@ -382,6 +383,10 @@ class Worker:
             self._committer.hold(decisions.holds)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
+        if decisions.reads:
+            self._values.read_fields(decisions.reads)
+        if decisions.early:
+            self._committer.commit(delay_commits(decisions.early))
         if decisions.stale:
             self._return(decisions.stale)
         if decisions.skipped or decisions.refused:
@@ -543,7 +548,8 @@ class Worker:
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
-        if items := batched + self._admission.withdraw(keeps_canary=keeps_batches):
+        waiting = self._admission.withdraw(keeps_canary=keeps_batches)
+        if items := batched + waiting + self._admission.reading.withdraw():
             self._return(items)
 
     def _return(self, items: Sequence[ActiveCall]) -> None:

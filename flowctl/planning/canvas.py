@@ -24,9 +24,10 @@ from flowctl.model.calls.canvas import (
     Step,
     name_of,
 )
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.references import KEY, split_list, whole_reference
+from flowctl.portable.references import split_list, whole_reference
 
 _EMPTY = b"[]"
 
@@ -207,17 +208,6 @@ def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     if tolerant is None:
         return Break(path, failure)
     return Arrive(tolerant, path[len(tolerant)], Value(msgspec.json.encode(failure)))
-
-
-def as_json(value: Value) -> bytes:
-    """Return a value as a part of a JSON text; bytes become a reference that contains them."""
-    if value.content_type == JSON:
-        return value.body
-    if value.content_type.startswith("text/"):
-        return msgspec.json.encode(value.body.decode(errors="replace"))
-    return msgspec.json.encode(
-        {KEY: "", "type": "bytes", "size": len(value.body), "data": value.body}
-    )
 
 
 def _list(bodies: Iterable[bytes]) -> bytes:

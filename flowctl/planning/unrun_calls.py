@@ -26,6 +26,7 @@ from flowctl.model.calls.plug_messages import (
     gather_key,
     over_plug,
     substitute,
+    with_whole_input,
 )
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Plug, Track
@@ -101,7 +102,7 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
     status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
     arrival = _arrival(destination, message, scatter) if scatter and not has_joined else None
     sent: list[Outgoing] = []
-    if status is CallStatus.FAILED and not message.canvas:
+    if status is CallStatus.FAILED and destination.error_plugs and not message.canvas:
         sent += _reports(destination, message, failure, outer, at)
     if arrival is None and not message.canvas:
         sent += absences(destination.gathering_plugs, message, outer)
@@ -143,7 +144,7 @@ def timed_out(
     )
     unrun = UnrunCall(message=message, destination=destination, failure=failure)
     finished, _ = outcome(unrun, at, has_joined=False)
-    is_reported = finished.call.failure and finished.call.failure.input is not None
+    is_reported = with_whole_input(finished.call.failure or failure, message) is not None
     if not (is_reported and any(p.network == destination.network for p in destination.error_plugs)):
         letter = structs.replace(
             message, argument=argument, reason=f"{failure.type}: {failure.message}",
@@ -161,7 +162,8 @@ def _reports(
     at: datetime,
 ) -> list[Outgoing]:
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
-    number, report = int(at.timestamp() * 1e6), Value(json.encode(failure))
+    number = int(at.timestamp() * 1e6)
+    report = Value(json.encode(with_whole_input(failure, message) or failure))
     return [
         over_plug(plug, child_message(plug, message, number, report, gathers), at)
         for plug in destination.error_plugs

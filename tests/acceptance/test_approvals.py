@@ -12,7 +12,7 @@ import pytest
 
 from flowctl import Flow, LocalFlow
 from flowctl.errors import CallFailed, RecipeError, Refused, TimedOut
-from flowctl.model.calls.values import MAX_RECORDED_INPUT
+from flowctl.model.calls.values import MAX_LISTED_INPUT
 from tests.api import Api
 from tests.browser import open_page, start_browser
 from tests.cluster import Cluster, until
@@ -123,7 +123,7 @@ def test_each_decision_moves_its_own_value_once(office: Office) -> None:
 
 
 def test_a_repeat_of_a_key_does_not_replace_the_approved_value(office: Office) -> None:
-    cluster, text = office.cluster, "x" * (MAX_RECORDED_INPUT + 1)
+    cluster, text = office.cluster, "x" * (MAX_LISTED_INPUT + 1)
 
     def send(amount: int) -> None:
         claim = json.dumps({"for": "cruise", "amount": amount, "text": text})

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 from itertools import accumulate
 from math import inf
 
-from msgspec import Struct, field, structs
+from msgspec import Raw, Struct, field, json, structs
 
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
@@ -17,11 +17,12 @@ from agentd.worker.call.streams import Stream
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import Place
-from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
+from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
-from flowctl.model.calls.values import NULL, Value
+from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.references import ids_in
 
@@ -50,7 +51,7 @@ class CallState(StrEnum):
 
 _S = CallState
 TRANSITIONS: dict[CallState, set[CallState]] = {
-    _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.STORING, _S.ENDED},
+    _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.STORING, _S.ENDED, _S.RELEASED},
     _S.JOINING: {_S.WAITING, _S.STORING, _S.RELEASED},
     _S.LOOKING_UP: {_S.WAITING, _S.RELEASED},
     _S.STORING: {_S.RELEASED},
@@ -125,6 +126,8 @@ class ActiveCall(Struct):
     """Its values, if they leave when they are yielded."""
     keyed_tags: Sequence[TagRow] = ()
     """If it has a key and is to be held: the tags that its run gets unless it is a repeat."""
+    unread: Sequence[StoredField] = ()
+    """The fields of stored values that are being read for its admission."""
 
     def move(self, state: CallState) -> None:
         """Change its state.
@@ -188,6 +191,25 @@ class ActiveCall(Struct):
             self.input
         ]
 
+    def add_fields(self, fields: Mapping[StoredField, Scalar | None] | Failure) -> None:
+        """Note the values of `unread` in its input and its message, or why they cannot be read."""
+        self.unread = ()
+        if isinstance(fields, Failure):
+            self.fetched = fields
+            return
+        is_message = self.input is self.message
+        self.message = structs.replace(self.message, body=with_fields(self.message.body, fields))
+        if is_message:
+            self.input = self.message
+            return
+        bodies = [
+            with_fields(part.body, fields) if part.content_type == JSON else part.body
+            for part in self.input_parts()
+        ]
+        found = zip(self.parts, bodies, strict=False)
+        self.parts = tuple((name, kind, len(body)) for (name, kind, _), body in found)
+        self.input = Value(b"".join(bodies), self.input.content_type)
+
     def time_limit(self, default: float) -> float:
         """Return the seconds that it may run, 0 for any: those of its socket, or else `default`."""
         own = self.route.socket.spec.timeout
@@ -231,11 +253,15 @@ class ActiveCall(Struct):
         started_at = self.started_at or now
         return running_record(self.route, self.message, self.received_at, started_at, self.version)
 
-    def stored_input(self) -> StoredInput:
-        """Return the input of the call for its record."""
-        if self.parts:
-            return StoredInput()
-        return keep(Value(self.input.body, ARGUMENTS) if self.named else self.input)
+    def whole_input(self) -> Value:
+        """Return the input as a message that would call the function with it, without a join."""
+        if not self.parts:
+            return Value(self.input.body, ARGUMENTS) if self.named else self.input
+        values = [Raw(as_json(part)) for part in self.input_parts()]
+        if not self.named:
+            return Value(json.encode(values))
+        names = [name for name, _, _ in self.parts]
+        return Value(json.encode(dict(zip(names, values, strict=True))), ARGUMENTS)
 
 
 def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) -> ActiveCall:

@@ -8,6 +8,7 @@ values. A rejection by a gate has no other destination there, so it is a failure
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import replace
 from datetime import datetime
 from functools import lru_cache
@@ -30,12 +31,13 @@ from flowctl.model.calls.canvas import (
     read_pointer,
 )
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure, Message, run_attributes
+from flowctl.model.calls.plug_messages import with_whole_input
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Argument
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.planning.canvas import as_json
 from flowctl.recipe.syntax.expression import read
 
 NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
@@ -67,15 +69,17 @@ def _finish(
     if outcome.scatter:
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
     finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
-    return _step(finished, message)
+    return _step(finished, message, outcome.input)
 
 
-def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
-    """Return what is committed for a delivery that is given up without running."""
+def reject(
+    route: CallRoute, message: Message, failure: Failure, at: datetime, given: Value | None = None
+) -> Finished:
+    """Return what is committed for a delivery that is given up without running; `given` is `CallEnd.input`."""
     if message.canvas:
-        finished = _step(routing.reject(_alone(route), message, failure, at), message)
+        finished = _step(routing.reject(_alone(route), message, failure, at, given), message, given)
     else:
-        finished = _track_keyed(routing.reject(route, message, failure, at), message)
+        finished = _track_keyed(routing.reject(route, message, failure, at, given), message)
     finished.traceparent = message.traceparent
     return finished
 
@@ -121,7 +125,7 @@ def _tree(expression: str) -> Node:
 def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
     """Fail as the canvas did: send over its error plugs; the dead letter is that of the step."""
     failure = decoding.decode(message.body, Failure)
-    finished = reject(route, message, failure, at)
+    finished = reject(route, message, failure, at, Value(msgspec.json.encode(failure.input)))
     finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
     return finished
 
@@ -130,11 +134,13 @@ def _alone(route: CallRoute) -> CallRoute:
     return replace(route, outbound=()) if route.outbound else route
 
 
-def _step(finished: Finished, message: Message) -> Finished:
+def _step(finished: Finished, message: Message, given: Value | None) -> Finished:
     finished.pointer, finished.record = message.canvas, True
     pointer = read_pointer(message.canvas)
     if pointer and pointer.keep:
         finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+    elif finished.call.failure and given is not None:
+        finished.canvas_failure = with_whole_input(finished.call.failure, given)
     return finished
 
 
@@ -157,6 +163,14 @@ def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:
     if free and not given.args:
         values[free[0]] = given.input
     item.input, item.named = Value(msgspec.json.encode(values)), True
+
+
+def bound_input(item: ActiveCall, arguments: Sequence[Argument]) -> Value:
+    """Return the whole input of a call as `bind` would make it."""
+    if item.input.content_type == BOUND:
+        item = copy(item)  # its own input waits for the parameters of the loaded task
+        bind(item, arguments)
+    return item.whole_input()
 
 
 _FILLED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")

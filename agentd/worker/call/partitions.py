@@ -20,9 +20,9 @@ from flowctl.model.states import CallStatus
 def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     """Return what is stored for a call; `arguments` are those of its task."""
     route, message, spec = call.route, call.message, call.route.socket.spec
-    argument = arguments[0].name if arguments else ""
+    given = call.whole_input()
     fields = {
-        path: text_at(path, call.input, argument, named=call.named) if path else ""
+        path: text_at(path, given, parameters=arguments) if path else ""
         for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule}
     }
     limited = fields[spec.limit.by] if spec.limit else ""

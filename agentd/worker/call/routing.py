@@ -38,6 +38,7 @@ from flowctl.model.calls.plug_messages import (
     failure_document,
     over_plug,
     substitute,
+    with_whole_input,
 )
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
@@ -91,6 +92,8 @@ class CallEnd(msgspec.Struct):
     """The outputs have left while the call ran."""
     version: int = 0
     """The version of the processor that decided the outcome."""
+    input: Value | None = None
+    """The whole input of the function; None for that in the message."""
 
 
 @dataclass(frozen=True)
@@ -193,9 +196,11 @@ def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: 
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 
 
-def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
-    """Return what is committed for a delivery that is given up without running."""
-    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure)
+def reject(
+    route: CallRoute, message: Message, failure: Failure, at: datetime, given: Value | None = None
+) -> Finished:
+    """Return what is committed for a delivery that is given up without running; `given` is `CallEnd.input`."""
+    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure, input=given)
     return _route_failure(route, message, outcome, at)
 
 
@@ -320,15 +325,18 @@ def _route_failure(
 ) -> Finished:
     failure = outcome.failure
     assert failure is not None
-    failure = failure_document(failure, message, route.socket.name, route.worker)
+    failure = failure_document(failure, message, route.socket.name, route.worker, outcome.input)
     gathers = _inherited_gathers(message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
     is_dead |= failure.type == EXPIRED.type  # as after a `ttl`
+    report = with_whole_input(failure, outcome.input or message) if plugs else None
+    # Without a record of its whole input, only its message can repeat the call.
+    is_dead |= report is None or (outcome.input is None and is_part(route, message))
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
-    document = Value(msgspec.json.encode(failure))
+    document = Value(msgspec.json.encode(report or failure))
     sent = [
         over_plug(
             plug, child_message(plug, message, number, document, gathers), outcome.finished_at
@@ -350,6 +358,11 @@ def _route_failure(
     )
 
 
+def is_part(route: CallRoute, message: Message) -> bool:
+    """Return whether a message has only a part of an input: a value for a join or gather."""
+    return bool(message.argument or (route.inbound and (route.waits or route.inbound.spec.gather)))
+
+
 def _route_cancellation(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished:
@@ -362,7 +375,9 @@ def _route_cancellation(
     else:
         sent = _absent(route, message, _inherited_gathers(message, outcome), set())
     call = _call(route, message, CallStatus.CANCELLED, received_at, outcome, outputs=len(sent))
-    failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
+    failure = failure_document(
+        outcome.failure, message, route.socket.name, route.worker, outcome.input
+    )
     return Finished(
         call=msgspec.structs.replace(call, failure=failure),
         outgoing=tuple(sent),

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from copy import copy
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.canvas_steps import bind
-from flowctl.model.calls.canvas import BOUND
+from agentd.worker.call.canvas_steps import bound_input
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.tags import TagRow, given_rows, input_rows
 from flowctl.model.networks.flow import Argument
@@ -20,11 +18,7 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
     if not socket.spec.tags:
         return rows
     arguments = arguments or (socket.task.arguments if socket.task else ())
-    if call.input.content_type == BOUND:
-        call = copy(call)  # its own input waits for the parameters of the loaded task
-        bind(call, arguments)
-    argument = arguments[0].name if arguments else ""
-    return rows + input_rows(socket, [(message, call.input)], argument, named=call.named)
+    return rows + input_rows(socket, [(message, bound_input(call, arguments))], arguments)
 
 
 def sent_tags(finished: Finished) -> list[TagRow]:

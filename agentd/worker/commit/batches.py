@@ -15,11 +15,14 @@ from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
 from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.partitions import add_place
-from agentd.worker.call.routing import EXPIRED, CallEnd, skip
+from agentd.worker.call.routing import EXPIRED, CallEnd, is_part, skip
 from agentd.worker.call.streams import Stream
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import TakenCall
+from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 from flowctl.portable.references import full_size
@@ -36,6 +39,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
     outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
     outcome.version = item.version
+    # A call may also fail while its outcome is routed.
+    outcome.input = given = item.whole_input() if item.parts or item.named else item.input
     if outcome.failure and must_run_again(item, outcome):
         outcome.is_requeued = True
     jitter = random.random()  # jitter, not a secret
@@ -43,7 +48,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     finished.is_reported = item.is_recorded
     finished.input_size = full_size(item.message.body)
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
-        finished.given = item.stored_input()
+        finished.given = keep(given)
     finished.events = (*item.emitted.give(), *finished.events)
     if outcome.entries or outcome.failure:
         add_entries(item, finished, outcome)
@@ -64,12 +69,41 @@ def unrun_commits(
     ]
 
 
+def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
+    """Return what to record and send for deliveries that their plugs delay by further seconds."""
+    commits = []
+    for item, seconds in early:
+        route = item.route
+        call = call_of(
+            item.message, network=route.network, socket=route.socket.name,
+            status=CallStatus.QUEUED, worker="", agent="", outputs=0,
+        )  # fmt: skip
+        later = Outgoing(queue=route.queue, message=item.message, delay=seconds)
+        is_tracked = route.processor.spec.track == "all"
+        commits.append(Commit(item, Finished(call=call, outgoing=(later,), record=is_tracked)))
+    return commits
+
+
 def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
-    finished = reject(item.route, item.message, failure, at)
+    given = _refused_input(item)
+    finished = reject(item.route, item.message, failure, at, given)
+    if given is not None:
+        finished.given = keep(given)
     if failure.type != EXPIRED.type:  # such as an input that the schema of this version refuses
         finished.call = structs.replace(finished.call, version=item.version)
     add_entries(item, finished, None)
+    if LINK_MARK in item.input.body:
+        hide_links(finished)
     return _commit(item, finished)
+
+
+def _refused_input(item: ActiveCall) -> Value | None:
+    """Return the whole input; None if the message is a value that has not entered its join."""
+    if item.input is NULL:  # the delivery was no readable message
+        return item.message
+    if item.input is item.message and is_part(item.route, item.message):
+        return None
+    return item.whole_input()
 
 
 def _commit(item: ActiveCall, finished: Finished) -> Commit:

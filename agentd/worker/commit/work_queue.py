@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
+from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
 from agentd.worker.commit.batches import Commit
@@ -21,6 +22,9 @@ Handler = Callable[[list[T]], object]
 
 MAX_BATCH = 256
 """Maximum outcomes in one commit."""
+_MAX_INPUT_BYTES = 32 << 20
+"""Of the recorded inputs in one commit; Postgres refuses statements above 1 GiB."""
+_recorded_input = attrgetter("finished.given.text")
 MAX_HELD_BATCH = 512
 """The same for calls that were held: their commit and the taking of further ones have more statements."""
 MARK_SENT_INTERVAL = 1.0
@@ -107,6 +111,8 @@ class WorkQueue:
             waiting, self._jobs = self._jobs, {}
             jobs = [(h, waiting[h]) for h in self._handlers if h in waiting] if waiting else []
             most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].item.place else MAX_BATCH
+            while most > 1 and _input_bytes(self._outcomes[:most]) > _MAX_INPUT_BYTES:
+                most //= 2
             outcomes, self._outcomes = self._outcomes[:most], self._outcomes[most:]
             now = self._now()
             if jobs and not outcomes and now < self._sent_due:  # a commit follows soon
@@ -123,3 +129,7 @@ class WorkQueue:
             and (left := self._outcomes_due - self._now()) > 0
         ):
             self._changed.wait(left)
+
+
+def _input_bytes(outcomes: Sequence[Commit]) -> int:
+    return sum(map(len, map(_recorded_input, outcomes))) if len(outcomes) > 1 else 0

@@ -17,13 +17,14 @@ from pathlib import Path
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from flowctl.errors import Malformed, NotFound, TooLarge
+from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, MAX_RESULT
 from flowctl.portable.references import MARK, id_prefix, ids_in, new_value_id, references_in
 from flowctl.portable.value_files import FETCHED, WRITTEN, ValueReader
 from flowctl.portable.value_formats import FORMATS
 from flowctl.services.control import Control
-from flowctl.services.values import transfers
+from flowctl.services.values import stored_fields, transfers
 from flowctl.services.values.stores import current_store
 
 
@@ -67,6 +68,10 @@ class ValueFolder:
         except (ValueError, LookupError, OSError, RecursionError) as error:
             raise Malformed(f"the input cannot be read: {error}") from error
 
+    def read_fields(self, fields: Iterable[StoredField]) -> dict[StoredField, Scalar | None]:
+        """Return the values of fields inside stored values."""
+        return stored_fields.read(self._control, fields)
+
     def store(self, ids: Iterable[str]) -> None:
         """Store the files that an executor wrote for these values; others were only passed on."""
         for value_id in ids:
@@ -87,6 +92,13 @@ class ValueFolder:
             call.fetched = self.checked_input(call)
         except (NotFound, Malformed, TooLarge) as error:
             call.fetched = Failure(type="value", message=error.message)
+
+    def add_fields(self, call: ActiveCall) -> None:
+        """Read the `unread` fields of a call in this thread, for a local run."""
+        try:
+            call.add_fields(self.read_fields(call.unread))
+        except (NotFound, Malformed) as error:
+            call.add_fields(Failure(type="value", message=error.message))
 
     def finish(self, call: ActiveCall, outcome: CallEnd) -> None:
         """Store the values of an outcome in this thread, and delete the files of its call."""

@@ -26,6 +26,7 @@ from agentd.worker.call.tags import arriving_tags
 from agentd.worker.intake.canary_line import CanaryLine
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
 from agentd.worker.intake.executors import Executors
+from agentd.worker.intake.field_line import FieldLine
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
@@ -239,6 +240,10 @@ class Decisions(Struct):
     stale: list[ActiveCall] = []
     fetches: list[ActiveCall] = []
     """The first waiting call, if it needs its large values, and some behind it."""
+    reads: list[ActiveCall] = []
+    """Calls that wait until `add_fields` has got the values of their `unread` fields."""
+    early: list[tuple[ActiveCall, float]] = []
+    """Calls whose messages are to be delayed by so many seconds."""
     tags: list[TagRow] = []
     """To be recorded before anything else is written for the calls."""
 
@@ -298,6 +303,9 @@ class Admission:
         """In the order in which they start."""
         self.held: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
+        self.reading = FieldLine(self.arguments)
+        self._has_paths = False
+        """Whether a socket or plug names a field of its values."""
         self.canary: CanaryLine | None = None
         self.assignment: Assignment | None = None
         self.has_partitions = False
@@ -319,6 +327,9 @@ class Admission:
         self._tag_paths = {
             own.name: paths_checksum(own.spec.tags) for own in assignment.sockets if own.spec.tags
         }
+        is_joined = any(socket.spec.join.field for socket in assignment.sockets)
+        is_delayed = any(plug.spec.delay.until for plug in assignment.inbound)
+        self._has_paths = self.has_partitions or bool(self._tag_paths) or is_joined or is_delayed
         self.builtin.assign(assignment.processor.spec, assignment.sockets)
         before, workers = (self.rate, self.socket_rates), assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
@@ -336,7 +347,10 @@ class Admission:
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
-        self.now, decisions, tags = now, Decisions(), self._unrecorded_tags(calls)
+        self.now, decisions = now, Decisions()
+        if self._has_paths or self.reading.entries:
+            calls = self._with_fields(calls, decisions)
+        tags = self._unrecorded_tags(calls)
         for call in calls:
             if call.state is not _RECEIVED:
                 self._resume(call, decisions)
@@ -354,6 +368,20 @@ class Admission:
         for call, rows in tags:
             decisions.add_tags(call, rows)
         return decisions
+
+    def _with_fields(self, calls: Collection[ActiveCall], decisions: Decisions) -> list[ActiveCall]:
+        """Return the calls in which the rules see all fields; the others follow in a later `admit`."""
+        passed = self.reading.pass_on(calls, lambda call: end_cancelled(call, self), self.clock.now)
+        decisions.reads, decisions.early = passed.reads, passed.early
+        for call, _ in passed.early:
+            call.move(CallState.ENDED)
+        ready = []
+        for call in passed.ready:
+            if call.state is _RECEIVED and isinstance(call.fetched, Failure):
+                decisions.add(call, call.fetched)
+            else:
+                ready.append(call)
+        return ready
 
     def _arrange(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
         """Order the waiting calls after these have arrived, and start those of the canary."""

@@ -251,6 +251,12 @@ def retry(
             for skipped, why in ((ended, "cancelled runs"), (gone, "removed sockets")):
                 if skipped:
                     print_message(session.flags, f"{plural(len(skipped), 'call')} of {why} skipped")
+        if not names and input_ is None and not edit:
+            chosen, lost = replays.by_missing_input(control, chosen)
+            if lost:
+                count = plural(len(lost), "call")
+                remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
+                print_message(session.flags, f"{count} without a recorded input skipped: {remedy}")
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None

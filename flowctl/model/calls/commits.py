@@ -11,7 +11,7 @@ from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import StoredInput
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -41,6 +41,8 @@ class Finished(Struct, kw_only=True):
     """That of the message."""
     pointer: str = ""
     """The node of a canvas that the call executes."""
+    canvas_failure: Failure | None = None
+    """The failure of a step with its whole input, for the error plugs of its canvas."""
     launch: Launch | None = None
     """The canvas that starts with this call."""
     record: bool = True

@@ -3,24 +3,29 @@
 Limits, joins, delays and webhooks name a field by such a path. A leading dot is optional; it distinguishes a
 field from a keyword (`.run`). A dot alone is the whole value, and `["a.b"]` a name with other characters.
 `walk` and `path_text` go the other way, from a value to the paths of its fields.
+
+A path may lead into a stored value. `unread` names such fields, and `with_fields` notes what was read of them
+in the references, where `find` sees it.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from operator import attrgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from flowctl import decoding
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.references import KEY
+from flowctl.model.networks.flow import Argument
+from flowctl.portable.references import KEY, MARK, is_reference
 from flowctl.regex import lazy_compile
 
 MAX_PATH = 200
@@ -37,7 +42,15 @@ _Level = dict[str, msgspec.Raw] | list[msgspec.Raw] | Scalar | None
 _STEP = lazy_compile(r'\.([\w@-]+)|\.?\[(-?[0-9]{1,9})\]|\.?\[("(?:[^"\\]|\\["\\])*")\]')
 _INDEX = lazy_compile(r"-?[0-9]{1,9}")
 _NAME = lazy_compile(r"[\w@-]+")
+_UNREADABLE = (msgspec.DecodeError, ValueError, RecursionError)
 _EXAMPLES = "write a path such as account, order.id or items[0].sku"
+
+
+class StoredField(NamedTuple):
+    """A field inside a stored value."""
+
+    value_id: str
+    steps: Steps
 
 
 @lru_cache(maxsize=1024)
@@ -66,39 +79,57 @@ def parse(path: str) -> Steps:
     return tuple(steps)
 
 
-def find(path: str, value: Value, argument: str = "", *, named: bool = False) -> Scalar | None:
+def find(
+    path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
+) -> Scalar | None:
     """Return the text, number or boolean at a path; None for anything else, or if the value is not JSON.
 
-    `argument` is the parameter that receives the value; `named` means that the value is an object of
-    arguments, like one of the type `ARGUMENTS`. The name of a single argument is optional in the path, so that
-    it does not matter how a call was sent: for `ship(order)`, `id` and `order.id` are the same field.
+    `parameters` are those of the task, and `argument` is the one that receives the value, by default the first.
+    The name of a required argument is optional in the path, so that it does not matter how a call was sent:
+    for `ship(order, force=False)`, `id` and `order.id` are the same field.
 
     >>> find("id", Value(b'{"id": 7}')), find("order.id", Value(b'{"id": 7}'), "order")
     (7, 7)
     """
-    if value.content_type not in (JSON, ARGUMENTS):
-        return None
-    steps, body = parse(path), msgspec.Raw(value.body)
-    try:
-        if named or value.content_type == ARGUMENTS:
-            arguments = _level_decoder()(body)
-            if isinstance(arguments, dict) and len(arguments) == 2:  # `$celery` is no argument
-                arguments = {name: item for name, item in arguments.items() if name[:1] != "$"}
-            if not isinstance(arguments, dict) or len(arguments) != 1:
-                return _scalar(body, steps)
-            ((argument, body),) = arguments.items()
-        found = _scalar(body, steps)
-        if found is None and argument and steps[:1] == (argument,):
-            return _scalar(body, steps[1:])
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
-        return None
-    return found
+    return _search(path, value, argument, parameters, [])
 
 
-def text_at(path: str, value: Value, argument: str = "", *, named: bool = False) -> str:
+def unread(
+    path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
+) -> list[StoredField]:
+    """Return the fields of stored values that must be read before the result of `find` is certain."""
+    fields: list[StoredField] = []
+    if MARK in value.body:
+        _search(path, value, argument, parameters, fields)
+    return fields
+
+
+def text_at(
+    path: str, value: Value, argument: str = "", *, parameters: Sequence[Argument] = ()
+) -> str:
     """Return the `canonical` text of what `find` returns; empty if the field is missing."""
-    found = find(path, value, argument, named=named)
+    found = _search(path, value, argument, parameters, [])
     return "" if found is None else canonical(found)
+
+
+def read_field(content: bytes, steps: Steps) -> Scalar | StoredField | None:
+    """Return a field in the content of a stored value, or its place if it is in a further one."""
+    try:
+        found = _scalar(msgspec.Raw(content), steps)
+    except _UNREADABLE:
+        return None
+    return canonical(found) if isinstance(found, str) and len(found) > MAX_TEXT else found
+
+
+def with_fields(body: bytes, fields: Mapping[StoredField, Scalar | None]) -> bytes:
+    """Return a body whose references contain these fields; the rest of its text is unchanged."""
+    for field, found in fields.items():
+        note = json.dumps({_note_name(field.steps): found}, separators=(",", ":"))[1:-1].encode()
+        head = re.escape(MARK) + rb'\s*:\s*"%b"' % field.value_id.encode()
+        parts = re.split(b"(%b)" % head, body)
+        parts[1::2] = [part + b"," + note for part in parts[1::2]]
+        body = b"".join(parts)
+    return body
 
 
 def canonical(field: Scalar) -> str:
@@ -161,7 +192,77 @@ def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
     return "".join(parts).removeprefix(".") or "."
 
 
-def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
+def _search(
+    path: str,
+    value: Value,
+    argument: str,
+    parameters: Sequence[Argument],
+    stored: list[StoredField],
+) -> Scalar | None:
+    """Return the first field that a path can mean; add the unread ones before it to `stored`."""
+    steps, body = parse(path), msgspec.Raw(value.body)
+    try:
+        if value.content_type == ARGUMENTS:
+            places = _in_arguments(body, steps, parameters)
+        elif value.content_type == JSON:
+            places = _in_value(body, steps, argument, parameters)
+        else:
+            return None
+        for part, rest in places:
+            found = _scalar(part, rest)
+            if isinstance(found, StoredField):
+                stored.append(found)
+            elif found is not None:
+                return found
+    except _UNREADABLE:
+        return None
+    return None
+
+
+def _in_value(
+    body: msgspec.Raw, steps: Steps, argument: str, parameters: Sequence[Argument]
+) -> Iterator[tuple[msgspec.Raw, Steps]]:
+    """Yield the places that a path can mean in the value of one argument, or in a whole input."""
+    yield body, steps
+    if not steps:
+        return
+    if steps[0] == (argument or (parameters[0].name if parameters else None)):
+        yield body, steps[1:]
+    required = [] if argument else _required(parameters)
+    if len(required) > 1:  # the input has the arguments by name, or by position after `wait: all`
+        if steps[0] in required:
+            yield body, (str(required.index(steps[0])), *steps[1:])
+        for name in required:
+            yield body, (name, *steps)
+
+
+def _in_arguments(
+    body: msgspec.Raw, steps: Steps, parameters: Sequence[Argument]
+) -> Iterator[tuple[msgspec.Raw, Steps]]:
+    """Yield the places that a path can mean in an object of arguments."""
+    members = _level_decoder()(body)
+    if not isinstance(members, dict):
+        yield body, steps
+        return
+    is_stored = KEY in members
+    sent = [] if is_stored else [name for name in members if name[:1] != "$"]  # not `$celery`
+    if len(sent) == 1:
+        yield from _in_value(members[sent[0]], steps, sent[0], ())
+        return
+    names = [parameter.name for parameter in parameters if is_stored or parameter.name in members]
+    main = [name for name in _required(parameters) if name in names] or names
+    if len(main) == 1 and steps[:1] == (main[0],):  # as if it were sent alone
+        yield body, (main[0], *steps)
+    yield body, steps
+    for name in main if steps or len(main) == 1 else ():
+        yield body, (name, *steps)
+
+
+def _required(parameters: Sequence[Argument]) -> list[str]:
+    return [parameter.name for parameter in parameters if not parameter.has_default]
+
+
+def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | StoredField | None:
     """Follow the steps; only the levels on the way are decoded."""
     if body is not None and (read := _field_reader(steps)):
         try:
@@ -171,17 +272,49 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
         except msgspec.ValidationError:  # the value has another shape
             pass
     decode = _level_decoder()
-    for step in steps:
+    for done in range(len(steps) + 1):
         if body is None:
             return None
         level = decode(body)
+        if isinstance(level, dict) and KEY in level:
+            return _in_reference(json.loads(bytes(body)), steps[done:])
+        if done == len(steps):
+            return (
+                None if isinstance(level, (list, dict)) else level
+            )  # a union would be made at each call
         if isinstance(level, list):
-            is_inside = _INDEX.fullmatch(step) and -len(level) <= int(step) < len(level)
-            body = level[int(step)] if is_inside else None
+            index = _index(steps[done], len(level))
+            body = None if index is None else level[index]
         else:
-            body = level.get(step) if isinstance(level, dict) and KEY not in level else None
-    found = None if body is None else decode(body)
-    return None if isinstance(found, (list, dict)) else found  # a union would be made at each call
+            body = level.get(steps[done]) if isinstance(level, dict) else None
+    return None
+
+
+def _index(step: str, length: int) -> int | None:
+    """Return the position that a step names in a list; None if there is none."""
+    is_inside = _INDEX.fullmatch(step) and -length <= int(step) < length
+    return int(step) % length if is_inside else None
+
+
+def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredField | None:
+    """Return a field that a reference contains, or else its place if the stored value may have it."""
+    if not (is_reference(reference) and reference[KEY]):
+        return None
+    if reference["type"] not in (("dict", "list") if steps else ("str",)):
+        return None
+    if reference["type"] == "list" and not _INDEX.fullmatch(steps[0]):
+        return None
+    match reference.get("items"):
+        case [int(start), int(end)] if steps:  # a chunk of the stored list
+            if (index := _index(steps[0], end - start)) is None:
+                return None
+            steps = (str(start + index), *steps[1:])
+    found = reference.get(_note_name(steps), StoredField(reference[KEY], steps))
+    return found if isinstance(found, (str, int, float, StoredField)) else None
+
+
+def _note_name(steps: Steps) -> str:
+    return "field " + path_text(steps)
 
 
 class _Absent:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import base64
 
-from msgspec import Struct
+from msgspec import Struct, json
 
-from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
+from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
+from flowctl.portable.references import KEY
 
 ARGUMENTS = "application/x-flowctl-arguments"
 """Content type of a JSON object of keyword arguments; the socket runs with them, without a join."""
@@ -20,6 +21,19 @@ class StoredInput(Struct, frozen=True):
     text: str = ""
     type: str = ""
     """The content type, with a mark if the text is base64; empty if no input is recorded."""
+
+
+def as_json(value: Value) -> bytes:
+    """Return a value as a part of a JSON text; bytes become a reference that contains them."""
+    kind = value.content_type
+    if kind in (JSON, ARGUMENTS):
+        return value.body
+    bare = kind.partition(";")[0].strip().lower()
+    if bare == JSON or bare.endswith("+json"):
+        return value.body
+    if kind.startswith("text/"):
+        return json.encode(value.body.decode(errors="replace"))
+    return json.encode({KEY: "", "type": "bytes", "size": len(value.body), "data": value.body})
 
 
 def keep(value: Value) -> StoredInput:

@@ -61,7 +61,7 @@ class Failure(Struct, frozen=True, kw_only=True):
     attempt: int = 1
     worker: str = ""
     input: object = None
-    """The JSON input, if it is small enough."""
+    """The input of the function; a record or a reply omits one above 64 KiB."""
     details: object = None
     """Details as JSON; for `schema`, the violations with their paths."""
 

@@ -11,8 +11,9 @@ import msgspec
 from flowctl import decoding
 from flowctl.errors import Malformed
 from flowctl.model.calls.due_times import seconds_left
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
-from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
+from flowctl.model.calls.values import MAX_LISTED_INPUT, MAX_SENT, Value
 from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.networks.flow import Plug
 from flowctl.model.networks.naming import leaves_network
@@ -101,14 +102,14 @@ def gather_key(message: Message, scatter: Gather) -> str:
     return f"{message.plug}:{scatter.call_id}"
 
 
-def failure_document(failure: Failure, message: Message, socket: str, worker: str) -> Failure:
-    """Return a failure with its call and input, as it is recorded and sent over error plugs."""
-    value: object = None
-    if len(message.body) <= MAX_RECORDED_INPUT and message.content_type == JSON:
-        try:
-            value = decoding.json_value(message.body)
-        except msgspec.DecodeError:
-            value = message.body.decode(errors="replace")
+def failure_document(
+    failure: Failure, message: Message, socket: str, worker: str, given: Value | None = None
+) -> Failure:
+    """Return a failure with its call, as it is recorded; listings read it, so it contains only a small input.
+
+    `given` is the input of the function, by default the message.
+    """
+    given = given or message
     return msgspec.structs.replace(
         failure,
         socket=socket,
@@ -116,5 +117,31 @@ def failure_document(failure: Failure, message: Message, socket: str, worker: st
         run_id=message.run_id,
         attempt=message.attempt,
         worker=worker,
-        input=value,
+        input=_decoded(given) if len(given.body) <= MAX_LISTED_INPUT else None,
     )
+
+
+def with_whole_input(document: Failure, given: Value) -> Failure | None:
+    """Return a `failure_document` as error plugs receive it; None if no message can hold it."""
+    if len(given.body) <= MAX_LISTED_INPUT:
+        return document
+    if len(given.body) > MAX_SENT:
+        return None
+    whole = msgspec.structs.replace(document, input=_decoded(given))
+    return whole if len(msgspec.json.encode(whole)) <= MAX_SENT else None
+
+
+def without_large_input(failure: Failure) -> Failure:
+    """Return the result of `with_whole_input` as it is recorded."""
+    if len(msgspec.json.encode(failure.input)) <= MAX_LISTED_INPUT:
+        return failure
+    return msgspec.structs.replace(failure, input=None)
+
+
+def _decoded(given: Value) -> object:
+    if given.content_type in ("", ABSENT):
+        return None
+    try:
+        return decoding.json_value(as_json(given))
+    except (msgspec.DecodeError, UnicodeError):
+        return given.body.decode(errors="replace")

@@ -20,7 +20,7 @@ from flowctl.model.calls.field_paths import canonical, find
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.tags import MAX_TAGS, NAME
 
 MAX_TERM = 1000
@@ -155,15 +155,15 @@ def given_rows(message: Message, network: str, socket: str) -> list[TagRow]:
 
 
 def input_rows(
-    socket: Socket, inputs: Sequence[tuple[Message, Value]], argument: str, *, named: bool = False
+    socket: Socket, inputs: Sequence[tuple[Message, Value]], parameters: Sequence[Argument]
 ) -> list[TagRow]:
-    """Return the rows for the paths of a socket; `argument` receives a value that names none."""
+    """Return the rows for the paths of a socket; `parameters` are those of its task."""
     network, place = socket.network, socket.name
     return [
         (message.run_id, name, "", canonical(field), network, place)
         for name, path in socket.spec.tags.items()
         for message, value in inputs
-        if (field := find(path, value, message.argument or argument, named=named)) is not None
+        if (field := find(path, value, message.argument, parameters=parameters)) is not None
         and field != ""
     ]
 

@@ -10,12 +10,14 @@ JSON = "application/json"
 TEXT = "text/plain"
 BYTES = "application/octet-stream"
 
-MAX_RECORDED_INPUT = 64 << 10
-"""An input in the record or the failure of its call; calls with a larger one cannot be repeated."""
+MAX_LISTED_INPUT = 64 << 10
+"""An input in the failure of a record or a reply, and the part of an input that a listing reads."""
 MAX_REPLIED = 64 << 10
 """A result in a reply; the sender reads a larger one from the record."""
 MAX_SENT = 16 << 20
 """A value in a message; RabbitMQ 4 refuses larger ones by default."""
+MAX_RECORDED_INPUT = MAX_SENT
+"""An input in the record of its call; only a join or gather can combine a larger one, which no message could repeat."""
 MAX_RESULT = 64 << 20
 """A value that a function returns or yields."""
 MAX_YIELDED = 512 << 20

@@ -160,7 +160,7 @@ def _blind_spots(
     if not has_inputs:
         yield "inputs were not compared: your account may not read them"
     elif unrecorded := sum(call.input is None for call in calls):
-        yield f"{plural(unrecorded, 'call')} without a recorded input: over 64 KiB, or a join of bytes"
+        yield f"{plural(unrecorded, 'call')} without a recorded input"
     if large := sum(full_size(c.input.body) != len(c.input.body) for c in calls if c.input):
         yield f"{plural(large, 'call')} with large values, of which only the size was compared"
     if fields.cut:

@@ -125,7 +125,7 @@ def _input_lines(given: Value | None, status: CallStatus) -> Iterator[Line]:
     if given is None:
         why = "recorded when the call ends"
         if status in TERMINAL:
-            why = "not recorded: larger than 64 KiB, or tracking is off"
+            why = "not recorded: larger than 16 MiB, or tracking is off"
         yield line((f"  {why}", Tone.DIM))
         return
     yield from value_lines(given)

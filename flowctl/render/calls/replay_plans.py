@@ -17,7 +17,7 @@ _REASONS = {
     Skip.CANVAS: "part of a canvas, whose later steps would not run; send the canvas again",
     Skip.JOIN: "a join would pair the result with a value of another run; give the join `by: run`, or replay the first call of the run",
     Skip.REMOVED: "the socket was removed",
-    Skip.NO_INPUT: "the input is not recorded (over 64 KiB, or a join of bytes); `flowctl replay ID --input`",
+    Skip.NO_INPUT: "the input is not recorded; `flowctl replay ID --input`",
 }
 _SOCKETS = 30
 """The number of sockets that the text lists."""

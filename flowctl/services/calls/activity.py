@@ -77,5 +77,5 @@ def _inputs(control: Control, calls: Sequence[Call]) -> dict[str, Value | None]:
     """Return the inputs of those calls that have ended; only then are they recorded."""
     ids = [str(call.id) for call in calls if call.status in TERMINAL]
     with suppress(StateDenied):  # an account may not be allowed to read payloads
-        return control.store.traffic.calls.inputs(ids) if ids else {}
+        return control.store.traffic.calls.inputs(ids, cut=True) if ids else {}
     return dict.fromkeys(ids)

@@ -20,7 +20,7 @@ from flowctl.errors import (
 )
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.field_paths import text_at
+from flowctl.model.calls.field_paths import text_at, unread
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
@@ -35,7 +35,7 @@ from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.references import LARGE
+from flowctl.portable.references import LARGE, MARK
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
@@ -197,6 +197,10 @@ def messages(
         from flowctl.services.calls import argument_checks  # its imports take time
 
         argument_checks.check(control, socket, payloads)
+    if (socket.spec.tags or socket.spec.join.field) and any(MARK in p.body for p in payloads):
+        from flowctl.services.values import stored_fields  # its imports take time
+
+        payloads = stored_fields.for_sender(control, socket, payloads)
     if socket.spec.join.field:
         _check_join_field(socket, payloads)
     ids = ids or call_ids(socket.queue, options.key, range(len(payloads)))
@@ -225,7 +229,8 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
         return
     for part in payloads:
         names = [part.argument] if part.argument else needs(parameters) or [""]
-        if part.content_type == JSON and not any(text_at(path, part, name) for name in names):
+        may_match = any(text_at(path, part, name) or unread(path, part, name) for name in names)
+        if part.content_type == JSON and not may_match:
             raise InvalidInput(
                 f"nothing was sent: {socket.name} joins by {path}, and the value has no such field",
                 remedy=f"send a value with a text or number at {path}",

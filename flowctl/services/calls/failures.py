@@ -20,6 +20,7 @@ from flowctl.planning.causes.explaining import compare
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.records import call_pages
 
 MOST = 2_000
 """The maximum number of failures that are grouped, newest first."""
@@ -30,6 +31,8 @@ MOST_EXPLAINED = 10
 _FAILED_SAMPLE, _SUCCESSFUL_SAMPLE = 1_000, 2_000
 _SAMPLE_BYTES = 8 << 20
 """Of inputs, after which a sample ends early."""
+_MOST_SAMPLE_BYTES = 32 << 20
+"""The same for a sample that has few calls."""
 _CHUNK = 100
 
 ErrorKind = tuple[str, str, str]
@@ -160,11 +163,10 @@ def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilt
 def _with_inputs(control: Control, sample: CallSample) -> CallSample:
     calls: list[SampledCall] = []
     size = 0
-    for start in range(0, len(sample.calls), _CHUNK):
-        some = sample.calls[start : start + _CHUNK]
+    for some in call_pages.by_input_size(control, sample.calls, _CHUNK):
         inputs = control.store.traffic.calls.inputs([call.id for call in some])
         calls += [replace(call, input=inputs[call.id]) for call in some if call.id in inputs]
         size += sum(len(value.body) for value in inputs.values() if value)
-        if size > _SAMPLE_BYTES:
+        if size > (_SAMPLE_BYTES if len(calls) >= _CHUNK else _MOST_SAMPLE_BYTES):
             break
     return replace(sample, calls=calls)

@@ -175,7 +175,7 @@ def read_input(control: Control, call: Call) -> Value:
     if call.status not in TERMINAL:
         raise Refused(f"call {call.id} is {call.status}", remedy="wait until it has ended")
     raise Refused(
-        f"the input of {call.id} is not on record: it is over 64 KiB, or a join of bytes",
+        f"the input of {call.id} is not on record",
         remedy="give it with --input",
     )
 
@@ -299,6 +299,20 @@ def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Cal
     split: tuple[list[Call], list[Call]] = [], []
     for call in calls:
         split[call.id in gone].append(call)
+    return split
+
+
+def by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Return the calls that can be retried, and those that have neither a recorded input nor a dead letter."""
+    missing = control.store.traffic.calls.without_input([call.id for call in calls])
+    lost: set[str] = set()
+    doubted = [call for call in calls if call.id in missing]
+    for (network, name), some in by_socket(control, doubted).items():
+        ids: set[str] = {call.id for call in some}
+        lost |= ids - dead_letters(control, dead_queue(f"{network}.{name}"), ids).keys()
+    split: tuple[list[Call], list[Call]] = [], []
+    for call in calls:
+        split[call.id in lost].append(call)
     return split
 
 

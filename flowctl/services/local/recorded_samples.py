@@ -15,13 +15,14 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, ComparedCall, Effect
 from flowctl.model.calls.messages import Message, SendOptions
-from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
+from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.portable.references import full_size, ids_in
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
+from flowctl.services.records import call_pages
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store
 from flowctl.text.formatting import duration
@@ -29,10 +30,7 @@ from flowctl.text.formatting import duration
 _PAGE = 50
 _MOST_STREAMED = 10_000
 """Values of a stream that are read from its record."""
-_UNRECORDED = (
-    f"the input was too large to be recorded (over {MAX_RECORDED_INPUT >> 10} KiB), "
-    "or is a join of bytes"
-)
+_UNRECORDED = "the input is not recorded"
 
 
 def choose(
@@ -88,9 +86,8 @@ class SampleWriter:
         """Write the calls that can run, and return findings for the others."""
         records, untried = self._control.store.traffic.calls, []
         with file.open("wb") as lines:
-            for start in range(0, len(calls), _PAGE):
+            for page in call_pages.by_input_size(self._control, calls, _PAGE):
                 on_page()
-                page = calls[start : start + _PAGE]
                 ids = [call.id for call in page]
                 inputs = records.inputs(ids)
                 results = {call.id: result for call, result in records.outcomes(ids)}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
+from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
@@ -71,3 +72,19 @@ def runs(
         seen += len(found)
         if 0 < far <= seen:
             return
+
+
+class _HasId(Protocol):
+    @property
+    def id(self) -> str: ...
+
+
+_C = TypeVar("_C", bound=_HasId)
+
+
+def by_input_size(control: Control, calls: Sequence[_C], most: int) -> Iterator[Sequence[_C]]:
+    """Yield calls in batches of at most `most`; a batch is shorter if its recorded inputs are large."""
+    for start in range(0, len(calls), most):
+        some = calls[start : start + most]
+        for part in control.store.traffic.calls.input_batches([call.id for call in some]):
+            yield some[part]

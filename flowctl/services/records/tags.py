@@ -24,6 +24,7 @@ from flowctl.model.calls.tags import (
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import Socket
+from flowctl.portable.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
@@ -58,7 +59,8 @@ def recording(
         add = tags.add if made[0].keyed or str(made[0].run_id) != made[0].id else tags.add_new
         add(_rows(socket, made, with_inputs), at)
         checksum = paths_checksum(socket.spec.tags)
-        made = [structs.replace(m, tags=(), tagged=checksum * (m.id in with_inputs)) for m in made]
+        complete = {m.id for m in made if m.id in with_inputs and not ids_in(m.body)}
+        made = [structs.replace(m, tags=(), tagged=checksum * (m.id in complete)) for m in made]
     try:
         yield made
     except (PublishFailed, BrokerDenied) as error:  # after other errors, they may have arrived
@@ -86,7 +88,7 @@ def _rows(socket: Socket, made: Sequence[Message], with_inputs: set[str]) -> lis
     rows = [row for message in made if message.tags for row in given_rows(message, *place)]
     arguments = socket.task.arguments if socket.task else ()
     inputs = [(message, message) for message in made if message.id in with_inputs]
-    return rows + input_rows(socket, inputs, arguments[0].name if arguments else "")
+    return rows + input_rows(socket, inputs, arguments)
 
 
 def of_run(control: Control, run_id: str) -> list[Tag]:

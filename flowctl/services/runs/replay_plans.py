@@ -40,7 +40,7 @@ MOST_CALLS = 100_000
 _RUNS = 200
 """Runs that are read at once."""
 _BATCH = 200
-"""Messages that are sent at once; each may have 64 KiB."""
+"""Messages that are sent at once, unless they are large."""
 _IN_RUN = "in its run"
 """The note of the event of a call that a plan has retried from its dead letter."""
 _WITH_INPUT = tuple(set(CallStatus) - {CallStatus.JOINED, CallStatus.SUPERSEDED})
@@ -258,9 +258,9 @@ def carry_out(
         for (network, name), calls in by_socket.items():
             socket = control.store.flows.socket(name, network)
             others = [call for call in calls if call.status is not CallStatus.FAILED]
-            for begin in range(0, len(others), _BATCH):
+            for batch in call_pages.by_input_size(control, others, _BATCH):
                 before = len(found)
-                found += _send(control, planned, socket, others[begin : begin + _BATCH])
+                found += _send(control, planned, socket, batch)
                 if before // 5000 != len(found) // 5000:
                     on_progress(f"{len(found):,} of {len(planned.calls):,} calls sent")
     finally:
@@ -295,6 +295,12 @@ def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Me
     values = [(m, value) for m in firsts for value in planned.join_values.get(m.replays, ())]
     if not values:
         return
+    ids = [value.recorded_in for _, value in values]
+    for part in control.store.traffic.calls.input_batches(ids):
+        _send_recorded_values(control, values[part])
+
+
+def _send_recorded_values(control: Control, values: Sequence[tuple[Message, JoinValue]]) -> None:
     inputs = control.store.traffic.calls.inputs([value.recorded_in for _, value in values])
     sockets = {value.plug.queue: value.socket for _, value in values}
     around = {queue: replays.scatters(control, socket) for queue, socket in sockets.items()}

@@ -13,7 +13,7 @@ from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
-from flowctl.model.calls.values import JSON, Value
+from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
@@ -44,6 +44,8 @@ _CHUNK = 500
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
 """Bytes of a short result."""
+_INPUT_BYTES = 8 << 20
+"""Of inputs, after which a batch ends."""
 
 Place = tuple[Any, int]
 """Where a call is in a sorted listing: the value that it is sorted by, and its number."""
@@ -153,11 +155,28 @@ class Calls(Repository):
         return restore(*rows[0]) if rows else None
 
     @reading
-    def inputs(self, ids: Sequence[str]) -> dict[str, Value | None]:
-        """Return the inputs of some calls by ID, as `input` does."""
-        read = [CallRow.id, CallRow.input, CallRow.input_type]
-        rows = select(self.database, read, CallRow.id.in_(list(ids)))
+    def inputs(self, ids: Sequence[str], *, cut: bool = False) -> dict[str, Value | None]:
+        """Return the inputs of some calls by ID, as `input` does; with `cut`, only the beginnings of long ones."""
+        text = fn.SUBSTR(CallRow.input, 1, MAX_LISTED_INPUT) if cut else CallRow.input
+        query = CallRow.select(CallRow.id, text, CallRow.input_type)
+        rows = self.database.rows(query.where(CallRow.id.in_(list(ids))))
         return {name: restore(body, content_type) for name, body, content_type in rows}
+
+    @reading
+    def input_batches(self, ids: Sequence[str]) -> list[slice]:
+        """Return the consecutive parts of some calls whose inputs are small enough to be read at once."""
+        query = CallRow.select(CallRow.id, fn.LENGTH(CallRow.input).coerce(False))
+        rows = self.database.rows(query.where(CallRow.id.in_(list(ids))))
+        sizes = {call_id: int(size) for call_id, size in rows}
+        batches = []
+        start = total = 0
+        for index, call_id in enumerate(ids):
+            total += sizes.get(call_id, 0)
+            if total >= _INPUT_BYTES or index == len(ids) - 1:
+                batches.append(slice(start, index + 1))
+                start = index + 1
+                total = 0
+        return batches
 
     @reading
     def replays(self, ids: Sequence[str]) -> list[Call]:

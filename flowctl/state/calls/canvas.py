@@ -30,6 +30,7 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.plug_messages import without_large_input
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -152,7 +153,9 @@ class Canvases:
                 changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
                 # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.
-                moves = fail_child(canvas.program, pointer.path, call.failure)
+                moves = fail_child(
+                    canvas.program, pointer.path, step.canvas_failure or call.failure
+                )
                 changes.follow(canvas, moves, call.id)
 
     def _lock(self, ids: Collection[CallId]) -> dict[CallId, tuple[Canvas, bool]]:
@@ -222,9 +225,10 @@ class Canvases:
 
     def _write(self, changes: CanvasChanges) -> None:
         for canvas, path, cause, failure in changes.broken:
-            if self._break(canvas, path, cause, failure, changes.now):
+            recorded = without_large_input(failure)
+            if self._break(canvas, path, cause, recorded, changes.now):
                 changes.exit_broken(canvas, cause, failure)
-                changes.answers.append(complaint_of(canvas, failure))
+                changes.answers.append(complaint_of(canvas, recorded))
         put(self._database, changes.outgoing)
         write_calls(self._database, changes.opened.values())
         for id_, starts in changes.roots.items():

@@ -53,6 +53,9 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
     found, ended = replays.by_cancelled_run(control, _calls(control, target))
     skipped = f"; {plural(len(ended), 'call')} of cancelled runs skipped" if ended else ""
+    found, lost = replays.by_missing_input(control, found)
+    if lost:
+        skipped += f"; {plural(len(lost), 'call')} without a recorded input skipped"
     count = len(replays.retry(control, found))
     return f"{target.name}: {plural(count, 'call')} retried{skipped}"
 

@@ -58,7 +58,6 @@ def test_the_name_of_a_single_argument_is_optional(path: str) -> None:
     named = b'{"order": {"id": 7}}'
     assert find(path, Value(b'{"id": 7}'), "order") == 7
     assert find(path, Value(named, ARGUMENTS)) == 7
-    assert find(path, Value(named), named=True) == 7
 
 
 def test_several_arguments_are_found_by_name() -> None:

@@ -179,7 +179,7 @@ def test_what_was_not_seen_is_named() -> None:
         "",
     )
     assert found.notes == (
-        "10 calls without a recorded input: over 64 KiB, or a join of bytes",
+        "10 calls without a recorded input",
         "only the first 300 fields of 30 inputs were read",
         "1 call without a recorded version",
     )

@@ -112,7 +112,7 @@ def test_new_code_runs_beside_the_applied_one(
     example = total["fields"][0]["examples"][0]
     assert (example["path"], example["before"], example["after"]) == ("amount", "14", "12")
     assert [group["name"] for group in total["failures"]] == ["killed", "result"]
-    assert "too large to be recorded" in total["reasons"][0]["name"]
+    assert "not recorded" in total["reasons"][0]["name"]
     assert "id" in total["varying"]
     assert total["duration"]["side_by_side"]
     assert [group["name"] for group in found["p.lines"]["fields"]] == ["(yielded)[].line"]

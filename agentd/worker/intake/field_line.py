@@ -1,0 +1,119 @@
+"""Calls that wait before their admission until fields of their stored values are read. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from datetime import datetime
+from typing import NamedTuple
+
+from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.canvas_steps import bound_input
+from agentd.worker.call.joins import is_join
+from flowctl.errors import Malformed
+from flowctl.model.calls.due_times import seconds_left
+from flowctl.model.calls.field_paths import StoredField, unread
+from flowctl.model.calls.joining import needs
+from flowctl.model.networks.flow import Argument
+from flowctl.portable.references import MARK, SIGN
+
+_ARRIVING = (CallState.RECEIVED, CallState.JOINING)
+_LEAST_DELAY = 1.0
+"""Seconds; a message that returns before its call is released would count as a duplicate."""
+
+
+class _Entry(NamedTuple):
+    call: ActiveCall
+    is_undelayed: bool
+    """Its plug delays until a time that its sender could not see."""
+
+
+class Passed(NamedTuple):
+    """The calls that leave the line, and those that have entered it."""
+
+    ready: list[ActiveCall]
+    early: list[tuple[ActiveCall, float]]
+    """Calls that are not due, with the seconds for which their plugs still delay them."""
+    reads: list[ActiveCall]
+    """Calls whose `unread` fields are to be read."""
+
+
+class FieldLine:
+    """Later calls of the same socket wait, too, so that limits, joins and debouncing keep their order."""
+
+    def __init__(self, arguments: Callable[[ActiveCall], Sequence[Argument]]) -> None:
+        self._arguments = arguments
+        self.entries: list[_Entry] = []
+
+    def pass_on(
+        self,
+        calls: Iterable[ActiveCall],
+        is_cancelled: Callable[[ActiveCall], object],
+        now: Callable[[], datetime],
+    ) -> Passed:
+        """Add calls, and remove all that need not wait any longer."""
+        passed = Passed([], [], [])
+        entries, self.entries = self.entries, []
+        for call in calls:
+            if call.state not in _ARRIVING or call.place is not None:
+                passed.ready.append(call)
+            elif SIGN in call.input.body and MARK in call.input.body:
+                time = _unread_time(call)
+                call.unread = time + self._unread_fields(call)
+                entries.append(_Entry(call, is_undelayed=bool(time)))
+                if call.unread:
+                    passed.reads.append(call)
+            else:
+                entries.append(_Entry(call, is_undelayed=False))
+        blocked = set()
+        for entry in entries:
+            call = entry.call
+            if (call.unread or call.route.socket.name in blocked) and not is_cancelled(call):
+                blocked.add(call.route.socket.name)
+                self.entries.append(entry)
+            elif entry.is_undelayed and not is_cancelled(call) and (left := _delay(call, now())):
+                passed.early.append((call, max(left, _LEAST_DELAY)))
+            else:
+                passed.ready.append(call)
+        return passed
+
+    def withdraw(self) -> list[ActiveCall]:
+        """Remove and return all calls."""
+        entries, self.entries = self.entries, []
+        return [entry.call for entry in entries]
+
+    def _unread_fields(self, call: ActiveCall) -> list[StoredField]:
+        socket, message = call.route.socket, call.message
+        spec = socket.spec
+        parameters = self._arguments(call) or (socket.task.arguments if socket.task else ())
+        given = bound_input(call, parameters)
+        is_new = call.state is CallState.RECEIVED
+        fields = []
+        for path in spec.tags.values() if is_new else ():
+            fields += unread(path, given, message.argument, parameters=parameters)
+        if not (is_new and is_join(call)):
+            for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule} - {""}:
+                fields += unread(path, given, parameters=parameters)
+        elif spec.join.field:
+            plug = call.route.inbound
+            names = {message.argument, *needs(parameters)}
+            if plug is not None:
+                names |= {plug.spec.argument, plug.name}
+            for name in names:
+                fields += unread(spec.join.field, message, name)
+        return fields
+
+
+def _unread_time(call: ActiveCall) -> list[StoredField]:
+    plug = call.route.inbound
+    if plug is None or not plug.spec.delay.until or call.state is not CallState.RECEIVED:
+        return []
+    return unread(plug.spec.delay.until, call.message, call.message.argument)
+
+
+def _delay(call: ActiveCall, now: datetime) -> float:
+    """Return the seconds until a call is due; 0 without a valid time, which the admission refuses."""
+    assert call.route.inbound is not None
+    with suppress(Malformed):
+        return seconds_left(call.route.inbound.spec.delay, call.message, now)
+    return 0.0
