@@ -14,7 +14,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.approvals import store_approvals
-from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
+from agentd.worker.commit.batches import Commit, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.streams import commit_values, end_stream
@@ -207,7 +207,7 @@ class LocalQueue:
     def _admit(self, queue: str, calls: list[ActiveCall]) -> None:
         admission = self._admissions[queue]
         self._active |= {key_of(call.message): call for call in calls}
-        while calls or admission.waiting or admission.held:
+        while calls or admission.waiting or admission.held or admission.reading.entries:
             self._rate_time += admission.next_start(self._rate_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._rate_time))
 
@@ -218,6 +218,9 @@ class LocalQueue:
         self._ended += unrun_commits(decisions.skipped, decisions.refused, self._clock.now())
         self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)
+        self._ended += delay_commits(decisions.early)
+        for call in decisions.reads:
+            self._runners[call.route.queue].values.add_fields(call)
         for call in decisions.fetches[:1]:
             self._runners[call.route.queue].values.prepare(call)
         for call, held in decisions.holds:

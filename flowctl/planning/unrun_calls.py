@@ -25,7 +25,13 @@ from flowctl.model.calls.joining import (
     tickets_of_values,
 )
 from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
-from flowctl.model.calls.plug_messages import SKIPPED, child_message, failure_document, over_plug
+from flowctl.model.calls.plug_messages import (
+    SKIPPED,
+    child_message,
+    failure_document,
+    over_plug,
+    with_whole_input,
+)
 from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, Tickets, branch, reason_of
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
@@ -100,7 +106,7 @@ def outcome(
     arrival = next(filter(None, arrivals), None)
     sent = [own for own in after.outgoing if not arrival or own.message.id != arrival.call.id]
     if failure.type == JOIN_TIMEOUT and (
-        after.is_awaited or not _is_reported(destination, failure)
+        after.is_awaited or not _is_reported(destination, message, failure)
     ):
         sent.append(_dead_letter(destination, message, failure))
     event = Event(
@@ -167,10 +173,10 @@ def timed_out(
     return outcome(UnrunCall(message=message, destination=destination, failure=failure), at)[0]
 
 
-def _is_reported(destination: Destination, failure: Failure) -> bool:
+def _is_reported(destination: Destination, message: Message, failure: Failure) -> bool:
     """Return whether an error plug of the same network takes a value, within its failure."""
     has_plug = any(plug.network == destination.network for plug in destination.error_plugs)
-    return has_plug and failure.input is not None
+    return has_plug and with_whole_input(failure, message) is not None
 
 
 def _dead_letter(destination: Destination, message: Message, failure: Failure) -> Outgoing:
@@ -185,7 +191,9 @@ def _reports(
     at = call.finished_at
     assert at is not None
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
-    number, report = int(at.timestamp() * 1e6), Value(json.encode(call.failure))
+    assert call.failure is not None
+    number = int(at.timestamp() * 1e6)
+    report = Value(json.encode(with_whole_input(call.failure, message) or call.failure))
     return [
         over_plug(plug, child_message(plug, message, number, report, scatters), at)
         for plug in destination.error_plugs

@@ -125,7 +125,9 @@ class _Course:
             outcome.unspecified = str(reason)
             return
         outcome.violations += laws.at_rest(self.trial, expected, observed)
-        outcome.violations += KeyLaws(self.trial, observed, is_local=self._runtime.is_local).violations()
+        outcome.violations += KeyLaws(
+            self.trial, observed, is_local=self._runtime.is_local
+        ).violations()
         self.continues = not outcome.violations and (expected.has_losses or flow.ending == "cancel")
 
     def end(self) -> None:

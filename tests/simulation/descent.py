@@ -14,7 +14,7 @@ FAILED = -1
 """The index of a step over an error plug."""
 
 
-class Unspecified(Exception):  # noqa: N818 - it is no error of the flow
+class Unspecified(Exception):
     """The page leaves the result open: it depends on the order of delivery, or no rule covers it."""
 
 

@@ -190,7 +190,9 @@ class _Shapes:
 
     def _join_of_runs(self, ends: Ends, depth: int) -> Ends:
         rule = self._random.choice((None, "zip", {"by": "key"}, {"by": "key"}, {"by": "run"}))
-        return self._joined([ends, self._maybe(self._entry(), depth)], {"join": rule} if rule else {})
+        return self._joined(
+            [ends, self._maybe(self._entry(), depth)], {"join": rule} if rule else {}
+        )
 
     def _joined(self, branches: list[Ends], keys: dict[str, Any]) -> Ends:
         names = tuple("abc"[: len(branches)])

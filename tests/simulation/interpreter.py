@@ -427,7 +427,9 @@ class Interpreter:
             self._admit(_call_of(node, {name: arrived[name][0] for name in required}))
         else:
             most = sum(counts) - len(counts) + 1 if is_latest else min(counts)
-            self._choose(node, list(_combinations(arrived, required)), 1 if is_latest else most, most)
+            self._choose(
+                node, list(_combinations(arrived, required)), 1 if is_latest else most, most
+            )
             if len(set(counts)) > 1 and not is_latest:
                 if "timeout" in node.join or node.cancels:
                     raise Unspecified("which values are left in a join")
@@ -511,11 +513,17 @@ class Interpreter:
                 other.target == name for other in flow.reach(flow.leaving(plug.gather))
             )
             if is_across and plug.gather not in generators:
-                raise Unspecified("a lost call before a gather whose generator is on another branch")
+                raise Unspecified(
+                    "a lost call before a gather whose generator is on another branch"
+                )
         behind = [verdict for gather, verdict in gathers.items() if gather.plug in reached]
         if end != "cancelled" and not (behind and set(behind) <= {"omit", "handled"}):
             return "wait"
-        if position(descent, join.scope) or descent[-1].call.node.is_stream and descent[-1].index is None:
+        if (
+            position(descent, join.scope)
+            or (descent[-1].call.node.is_stream
+            and descent[-1].index is None)
+        ):
             raise Unspecified("whether a join is skipped for one position or for all")
         return "skip"
 

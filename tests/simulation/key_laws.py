@@ -134,11 +134,15 @@ class KeyLaws:
 
     def _first_attempts(self) -> list[Attempt | None]:
         """Return that of each send."""
-        return [next((a for a in self._attempts if a.call == run), None) for run in self._trial.runs]
+        return [
+            next((a for a in self._attempts if a.call == run), None) for run in self._trial.runs
+        ]
 
     def _sends(self) -> Iterator[Violation]:
         trial = self._trial
-        for send, at, first in zip(self._flow.sends, trial.sent_at, self._first_attempts(), strict=False):
+        for send, at, first in zip(
+            self._flow.sends, trial.sent_at, self._first_attempts(), strict=False
+        ):
             if first and send.expires and first.start - at > self._seconds["life"] + self._slack:
                 yield Violation("call after its expiry", f"`expires` at {send.target}")
             if first and send.is_delayed and first.start - at < self._seconds["delay"] * 0.99:
@@ -154,11 +158,15 @@ class KeyLaws:
                 continue
             limit = keys.get("limit", {})
             ranks = [_RANKS[s.priority or keys.get("priority", "normal")] for s in (early, late)]
-            is_serial = limit.get("concurrency") == 1 and ("by" not in limit or one.part == other.part)
+            is_serial = limit.get("concurrency") == 1 and (
+                "by" not in limit or one.part == other.part
+            )
             if is_serial and early.priority == late.priority and other.start < one.start:
                 yield Violation("order of a partition", early.target)
             # Only a local run has all sends in its queue before the first call.
-            is_ranked = self._is_local and ranks[0] != ranks[1] and not {"limit", "fair"} & keys.keys()
+            is_ranked = (
+                self._is_local and ranks[0] != ranks[1] and not {"limit", "fair"} & keys.keys()
+            )
             if is_ranked and (ranks[0] < ranks[1]) != (one.start < other.start):
                 yield Violation("order of priorities", early.target)
 

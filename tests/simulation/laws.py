@@ -83,7 +83,9 @@ def _is_in_order(wanted: list[Any], found: list[str]) -> bool:
     texts = list(map(values.text, wanted))
     if not isinstance(wanted, Gathered):
         return texts == found
-    places = {t: place for t, place in zip(texts, wanted.positions, strict=True) if texts.count(t) == 1}
+    places = {
+        t: place for t, place in zip(texts, wanted.positions, strict=True) if texts.count(t) == 1
+    }
     ordered = [places[text] for text in found if text in places]
     return not any(_comes_before(later, earlier) for earlier, later in combinations(ordered, 2))
 

@@ -34,7 +34,7 @@ RECORDS = {
     "firing",
 }
 """The tables that keep rows after all runs have ended. Any other, also a new one, must then be empty."""
-_MEMORY = Path("/dev/shm")  # noqa: S108 - only the parent of private folders
+_MEMORY = Path("/dev/shm")
 _MOST_STEPS = 2000
 _MOST_CALLS = 5000
 
@@ -50,7 +50,9 @@ def simulate(flow: Flow) -> Outcome:
         outcome.violations = other.violations
         if not other.violations and other.lists != outcome.lists:
             lists = sorted(set(outcome.lists) ^ set(other.lists))
-            outcome.violations = [Violation("order of a list differs between runs", "\n".join(lists))]
+            outcome.violations = [
+                Violation("order of a list differs between runs", "\n".join(lists))
+            ]
     return outcome
 
 
@@ -165,5 +167,5 @@ class _LocalRuntime:
         with closing(sqlite3.connect(self.control.settings.paths.data / "state.db")) as database:
             tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
             for table in {name for (name,) in tables} - RECORDS:
-                (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()  # noqa: S608
+                (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()
         return {name: count for name, count in found.items() if count}

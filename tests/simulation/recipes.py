@@ -161,7 +161,9 @@ def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) ->
     if node is flow.scheduled:
         keys["payload"] = values.first_value(0)
     own = {"type": node.kind} if node.kind in _TYPES else PROCESSORS[node.processor]
-    processors.setdefault(layout.processor(flow, node), {**own, "sockets": {}})["sockets"][name] = keys
+    processors.setdefault(layout.processor(flow, node), {**own, "sockets": {}})["sockets"][name] = (
+        keys
+    )
 
 
 def _plug(flow: Flow, plug: Plug, network: str, layout: Layout) -> Document:
@@ -222,7 +224,9 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
     elif "batch" in node.keys:
         lines += [f"def {name}(x, context): return _{name}.batch(context, x)"]
     elif node.kind == "chooser":
-        lines += [f"def {name}(x, context, routes): return _{name}.chooser(context, {arguments}, routes)"]
+        lines += [
+            f"def {name}(x, context, routes): return _{name}.chooser(context, {arguments}, routes)"
+        ]
     elif sends or any(plug.on == "send" for plug in flow.entering(node.name)):
         lines += [
             "@app.task(context=True, processor='typed')",

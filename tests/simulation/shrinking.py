@@ -181,7 +181,8 @@ def _is_node_well_formed(flow: Flow, node: Node) -> bool:
     arguments = [plug.argument for plug in entering]
     delays = [plug.keys["delay"]["duration"] for plug in entering if "delay" in plug.keys]
     conditions = (
-        node.parameters == ("x",) or (set(arguments) == set(node.parameters) and len(arguments) > 1),
+        node.parameters == ("x",)
+        or (set(arguments) == set(node.parameters) and len(arguments) > 1),
         "wait" not in node.keys or len(arguments) == len(node.parameters),
         "once" not in node.failures or "retry" in node.keys,
         "ignore" not in node.table or "timeout" in node.keys,
@@ -225,7 +226,11 @@ def describe(flow: Flow) -> str:
         if own:
             lines.append(f"# {node.name}: {', '.join(own)}")
     for send in flow.sends:
-        options = [f"{o.name}={getattr(send, o.name)}" for o in fields(Send)[2:] if getattr(send, o.name) != o.default]
+        options = [
+            f"{o.name}={getattr(send, o.name)}"
+            for o in fields(Send)[2:]
+            if getattr(send, o.name) != o.default
+        ]
         lines.append(" ".join([f"# send r{send.number} to {send.target}", *options]))
     return "\n".join([*lines, f"# then: {flow.ending}"])
 

@@ -9,7 +9,7 @@ import msgspec
 
 from agentd.worker.call.routing import CallRoute
 from flowctl.model.calls.failed_tickets import notice_value
-from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.pairing import Pairing, pair
@@ -24,7 +24,6 @@ from flowctl.model.calls.tickets import (
 )
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import child_call_id
-from flowctl.planning.canvas import as_json
 
 
 def gathered_argument(

@@ -31,7 +31,13 @@ from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.failed_tickets import after_cancellation, after_failure, noticed_failure
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
-from flowctl.model.calls.plug_messages import SKIPPED, child_message, failure_document, over_plug
+from flowctl.model.calls.plug_messages import (
+    SKIPPED,
+    child_message,
+    failure_document,
+    over_plug,
+    with_whole_input,
+)
 from flowctl.model.calls.scatters import Scatter, send_once
 from flowctl.model.calls.tickets import ABSENT, Tickets, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
@@ -87,6 +93,8 @@ class CallEnd(msgspec.Struct):
     """The outputs have left while the call ran."""
     version: int = 0
     """The version of the processor that decided the outcome."""
+    input: Value | None = None
+    """The whole input of the function; None for that in the message."""
 
 
 @dataclass(frozen=True)
@@ -209,9 +217,13 @@ def reject(
     failure: Failure,
     at: datetime,
     joined: tuple[Gather, ...] | None = None,
+    given: Value | None = None,
 ) -> Finished:
-    """Return what is committed for a delivery that is given up without running; see `CallRoute.tickets`."""
-    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure, gathers=joined)
+    """Return what is committed for a delivery that is given up without running.
+
+    `joined` and `given` are `gathers` and `input` of `CallEnd`.
+    """
+    outcome = CallEnd(at, at, duration=0.0, failure=failure, gathers=joined, input=given)
     return _route_failure(route, message, outcome, at)
 
 
@@ -365,15 +377,18 @@ def _route_failure(
 ) -> Finished:
     failure = outcome.failure
     assert failure is not None
-    failure = failure_document(failure, message, route.socket.name, route.worker)
+    failure = failure_document(failure, message, route.socket.name, route.worker, outcome.input)
     tickets = _unfinished_tickets(route, message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
     is_dead |= failure.type == EXPIRED.type  # as after a `ttl`
+    report = with_whole_input(failure, outcome.input or message) if plugs else None
+    # Without a record of its whole input, only its message can repeat the call.
+    is_dead |= report is None or (outcome.input is None and is_part(route, message))
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead or tickets.held else 0
-    document = Value(msgspec.json.encode(failure))
+    document = Value(msgspec.json.encode(report or failure))
     reports = [
         over_plug(
             plug,
@@ -410,6 +425,11 @@ def _with_joined_tickets(
     return msgspec.structs.replace(message, gathers=(*joined, *own))
 
 
+def is_part(route: CallRoute, message: Message) -> bool:
+    """Return whether a message has only a part of an input: a value for a join or gather."""
+    return bool(message.argument or (route.inbound and (route.waits or route.inbound.spec.gather)))
+
+
 def _route_cancellation(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished:
@@ -417,12 +437,13 @@ def _route_cancellation(
     assert outcome.failure is not None
     call = _call(route, message, CallStatus.CANCELLED, received_at, outcome)
     tickets = _unfinished_tickets(route, message, outcome)
+    # In a cancelled run, each further absence would be cancelled, too.
     if message.content_type == ABSENT and outcome.gathers is None:
-        tickets = tickets.replace(
-            {}
-        )  # in a cancelled run, each further absence would be cancelled, too
+        tickets = tickets.replace({})
     after = after_cancellation(tickets, message, call)
-    failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
+    failure = failure_document(
+        outcome.failure, message, route.socket.name, route.worker, outcome.input
+    )
     return Finished(
         call=msgspec.structs.replace(call, failure=failure, outputs=after.outputs),
         outgoing=tuple(after.outgoing),

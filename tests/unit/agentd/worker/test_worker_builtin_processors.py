@@ -138,7 +138,7 @@ def test_values_of_several_types_are_joined_as_parts() -> None:
     )
     assert (call.named, call.input.body) == (True, b"1\xff\x00")
     assert call.parts == (("a", "application/json", 1), ("b", "application/octet-stream", 2))
-    waits = replaced(through, waits=("p", "q"))
+    waits = replaced(through, waits=("p", "q", through.inbound.name))
     call = item(waits)
     complete(call, arrival(call, []), [slot("p", b"1"), slot("q", b"[2]"), slot("gone", b"3")])
     assert (call.named, call.input.body, call.parts) == (False, b"[1,[2]]", ())
