@@ -519,10 +519,8 @@ class Interpreter:
         behind = [verdict for gather, verdict in gathers.items() if gather.plug in reached]
         if end != "cancelled" and not (behind and set(behind) <= {"omit", "handled"}):
             return "wait"
-        if (
-            position(descent, join.scope)
-            or (descent[-1].call.node.is_stream
-            and descent[-1].index is None)
+        if position(descent, join.scope) or (
+            descent[-1].call.node.is_stream and descent[-1].index is None
         ):
             raise Unspecified("whether a join is skipped for one position or for all")
         return "skip"

@@ -168,4 +168,7 @@ class _LocalRuntime:
             tables = database.execute("SELECT name FROM sqlite_master WHERE type = 'table'")
             for table in {name for (name,) in tables} - RECORDS:
                 (found[table],) = database.execute(f'SELECT count(*) FROM "{table}"').fetchone()
+            # An ended row has the time of the next start of a rate.
+            held = database.execute("SELECT count(*) FROM held_call WHERE reason <> 'ended'")
+            (found["held_call"],) = held.fetchone()
         return {name: count for name, count in found.items() if count}

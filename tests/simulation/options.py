@@ -239,6 +239,7 @@ class _Options:
                 bool({"debounce", "overlap"} & node.keys.keys() or node.cancels)
                 or node.name in is_keyed
                 or bool(self._flow.leaving(node.name, "error"))
+                or any(self._flow.nodes[p.target].cancels for p in self._flow.leaving(node.name))
             )
             is_unfit = "batch" in node.keys if name == "typed" else False
             if name in ("errors", "none"):

@@ -69,7 +69,7 @@ def _edits(flow: Flow) -> Iterator[Edit]:
             yield partial(_fix_table, name, choice)
     for plug in flow.plugs:
         for key in plug.keys.keys() - {"allow_cycle"}:
-            yield lambda own, p=_identity(plug), key=key: _plugs(own)[p].keys.pop(key)
+            yield partial(_remove_plug_key, _identity(plug), key)
     for index in range(len(flow.sends)):
         for option in fields(Send)[2:]:
             yield lambda own, at=index, o=option: setattr(own.sends[at], o.name, o.default)
@@ -108,6 +108,10 @@ def _remove_from(name: str, flow: Flow) -> None:
 def _remove_plug(identity: tuple[str, ...], flow: Flow) -> None:
     flow.plugs.remove(_plugs(flow)[identity])
     _prune(flow)
+
+
+def _remove_plug_key(identity: tuple[str, ...], key: str, flow: Flow) -> None:
+    del _plugs(flow)[identity].keys[key]
 
 
 def _bypass(name: str, flow: Flow) -> None:

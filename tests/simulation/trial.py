@@ -155,8 +155,7 @@ class Trial:
         which = replays.Choice(filter=CallFilter(limit=_ALL))
         chosen = replays.failures(control, which) + replays.unrecorded(control, which)
         chosen = [call for call in chosen if self._name(call.socket)]
-        chosen, _ = replays.by_cancelled_run(control, chosen)
-        chosen, _ = replays.by_removed_socket(control, chosen)
+        chosen, _ = replays.retriable(control, chosen)
         replays.retry(control, chosen)
 
     def observe(self) -> Observed:

@@ -84,5 +84,9 @@ def test_messages_are_built_only_by_their_constructors_and_the_decoder() -> None
 def test_stored_messages_and_properties_are_those_of_earlier_releases() -> None:
     message = decoding.decode(json.dumps(RELEASED_JSON), Message)
     assert unpack(json.dumps(RELEASED_PROPERTIES).encode(), message.body) == message
-    assert json.loads(encode(message)).items() >= RELEASED_JSON.items()
-    assert json.loads(pack(message)) == RELEASED_PROPERTIES
+    # Earlier releases ignore the further items of a position.
+    position = ["a.b", "g", 0, 1, "s", "", []]
+    assert json.loads(encode(message)).items() >= (RELEASED_JSON | {"gathers": [position]}).items()
+    text = json.dumps([position], separators=(",", ":"))
+    headers = RELEASED_PROPERTIES["headers"] | {"x-fc-gathers": text}
+    assert json.loads(pack(message)) == RELEASED_PROPERTIES | {"headers": headers}
