@@ -41,7 +41,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, replays, reported_failures
+from flowctl.services.calls import calls, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -246,22 +246,10 @@ def retry(
         if not chosen:
             _refuse_unknown(control, which)
         if not names:
-            chosen, reports = reported_failures.by_cause(control, chosen)
-            chosen, ended = replays.by_cancelled_run(control, chosen)
-            chosen, gone = replays.by_removed_socket(control, chosen)
-            for skipped, why in (
-                (ended, "of cancelled runs"),
-                (gone, "of removed sockets"),
-                (reports, "of gathers, joins or canvases that cannot run"),
-            ):
-                if skipped:
-                    print_message(session.flags, f"{plural(len(skipped), 'call')} {why} skipped")
-        if not names and input_ is None and not edit:
-            chosen, lost = replays.by_missing_input(control, chosen)
-            if lost:
-                count = plural(len(lost), "call")
-                remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
-                print_message(session.flags, f"{count} without a recorded input skipped: {remedy}")
+            needs_input = input_ is None and not edit
+            chosen, notes = replays.retriable(control, chosen, needs_input=needs_input)
+            for note in notes:
+                print_message(session.flags, note)
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None

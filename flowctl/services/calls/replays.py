@@ -301,6 +301,26 @@ def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer)
     )
 
 
+def retriable(
+    control: Control, calls: Sequence[Call], *, needs_input: bool = True
+) -> tuple[list[Call], list[str]]:
+    """Return the calls that a retry by a filter runs, and a note for each kind of call that it skips."""
+    chosen, reports = reported_failures.by_cause(control, calls)
+    chosen, ended = by_cancelled_run(control, chosen)
+    chosen, gone = by_removed_socket(control, chosen)
+    kinds = (
+        (ended, "of cancelled runs"),
+        (gone, "of removed sockets"),
+        (reports, "of gathers, joins or canvases that cannot run"),
+    )
+    notes = [f"{plural(len(some), 'call')} {kind} skipped" for some, kind in kinds if some]
+    chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
+    if lost:
+        remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
+        notes.append(f"{plural(len(lost), 'call')} without a recorded input skipped: {remedy}")
+    return chosen, notes
+
+
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those that cannot because they or their runs were cancelled."""
     places = renamed_queues.present_sockets(control, calls)
@@ -334,7 +354,7 @@ def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Cal
     return split
 
 
-def by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+def _by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those that have neither a recorded input nor a dead letter."""
     missing = control.store.traffic.calls.without_input([call.id for call in calls])
     lost: set[str] = set()

@@ -51,13 +51,9 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    found, ended = replays.by_cancelled_run(control, _calls(control, target))
-    skipped = f"; {plural(len(ended), 'call')} of cancelled runs skipped" if ended else ""
-    found, lost = replays.by_missing_input(control, found)
-    if lost:
-        skipped += f"; {plural(len(lost), 'call')} without a recorded input skipped"
+    found, notes = replays.retriable(control, _calls(control, target))
     count = len(replays.retry(control, found))
-    return f"{target.name}: {plural(count, 'call')} retried{skipped}"
+    return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 
 def _forget(control: Control, target: Target, _argument: str) -> str:

@@ -57,10 +57,9 @@ def _decision(verb: str, key: str, words: str, state: RolloutState) -> Action:
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
     ran_by = selecting(control, CallFilter(limit=_MOST_RETRIED), ran_by=target.name)
-    failed, _ = replays.by_cancelled_run(control, replays.failures(control, Choice(filter=ran_by)))
-    failed, _ = replays.by_removed_socket(control, failed)
-    failed, _ = replays.by_missing_input(control, failed)
-    return f"{target.name}: {plural(len(replays.retry(control, failed)), 'call')} retried"
+    failed, notes = replays.retriable(control, replays.failures(control, Choice(filter=ran_by)))
+    count = len(replays.retry(control, failed))
+    return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 
 def _is_withdrawn(target: Target) -> bool:
