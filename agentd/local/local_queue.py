@@ -9,6 +9,7 @@ from math import inf
 from agentd.local.delivery_order import DeliveryOrder
 from agentd.local.local_control import LocalControl
 from agentd.local.local_scheduler import LocalScheduler
+from agentd.local.memory_broker import Queued
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
@@ -17,19 +18,19 @@ from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
-from agentd.worker.commit.streams import commit_values, end_stream
+from agentd.worker.commit.streams import commit_values, end_stream, stream_commits
 from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
-from agentd.worker.intake.partition_demand import taken_calls
+from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.clock import SystemClock
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import SocketSpec, Track
 from flowctl.model.networks.naming import DEAD
 from flowctl.text.formatting import plural
 
@@ -62,6 +63,7 @@ class LocalQueue:
         self._partitioned: dict[str, SocketSpec] = {}
         """The sockets that have held a call for its partition."""
         self._held_due_in = inf
+        self._held_lengths: dict[str, int] = {}
         self._active: dict[Key, ActiveCall] = {}
         """The calls between their delivery and their commit."""
         self._ended: list[Commit] = []
@@ -90,6 +92,7 @@ class LocalQueue:
             runner.publish = self._publish_committed
             admission = Admission(self, self._clock)
             admission.assign(runner.assignment)
+            self._held_lengths |= held_lengths(runner.assignment)
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
             for queue, route in runner.triage.routes.items():
@@ -153,12 +156,22 @@ class LocalQueue:
         self._cancellations.take(ids)
 
     def _has_messages(self) -> bool:
-        return not self.is_paused and bool(self._broker.first_messages(self._runners))
+        return not self.is_paused and bool(self._first_messages())
+
+    def _first_messages(self) -> dict[str, Queued]:
+        """Return the next message of each queue that a worker would consume now."""
+        first = self._broker.first_messages(self._runners)
+        if lengths := {name: most for name, most in self._held_lengths.items() if name in first}:
+            for queue in self._control.store.traffic.partitions.full_queues(lengths):
+                del first[queue]
+        return first
 
     def _work(self) -> bool:
         """Deliver some messages and record some outcomes; return False if there was nothing to do."""
         if self.is_paused:
             self._held_due_in = inf
+            if self._ended:
+                self._commit(self._ended)
             return False
         most = 1 if self._order.capture else BATCH
         has_worked = is_interrupted = False
@@ -169,17 +182,20 @@ class LocalQueue:
         if is_interrupted or not (has_worked or self._ended):
             has_worked |= self._take_held()
         if is_interrupted or not self._has_messages():
-            for batch in self._batches.values():
-                while batch.calls:
-                    self._run_batch(batch.take())
+            self._run_open_batches()
         if not self._ended:
             return has_worked
         self._commit(self._delivery.recorded_first(self._ended))
         return True
 
+    def _run_open_batches(self) -> None:
+        for batch in self._batches.values():
+            while batch.calls:
+                self._run_batch(batch.take())
+
     def _deliver(self) -> bool:
         """Admit the next message; return False if there is none."""
-        if not (first := self._broker.first_messages(self._runners)):
+        if not (first := self._first_messages()):
             return False
         queue = self._delivery.next_queue(first, self._consumers)
         outgoing = Outgoing(queue=queue, message=self._broker.take(queue))
@@ -272,7 +288,8 @@ class LocalQueue:
         self._duplicates.release(call.message.id for call in calls)
         for call in calls:
             del self._active[key_of(call.message)]
-            if not call.message.again and self._delivery.is_repeated():
+            is_recognised = call.route.processor.spec.track is Track.ALL and not call.message.again
+            if is_recognised and self._delivery.is_repeated():
                 self._broker.publish_in_turn(
                     [Outgoing(queue=call.route.queue, message=call.message).as_repeat()]
                 )
@@ -326,9 +343,8 @@ class LocalQueue:
         self._release([commit.item for commit in commits])
 
     def _record(self, commits: list[Commit]) -> None:
-        for commit in commits:
-            if commit.item.stream:
-                self._commit_stream(commit)
+        for commit in stream_commits(self._control, commits):
+            self._commit_stream(commit)
         committed = record(self._control, commits, [])
         outgoing: list[Outgoing] = []
         for finished in (commit.finished for commit in commits):

@@ -160,7 +160,8 @@ class ValueTransfers:
             then()
 
         self._streamed |= {(id(call), name) for name in ids}
-        self._after(self._storing.submit(self._persist, ValueFolder.store, ids), stored)
+        store = partial(ValueFolder.store_yielded, stream=call.stream)
+        self._after(self._storing.submit(self._persist, store, ids), stored)
 
     def _store(self, outcome: CallEnd) -> None:
         try:
@@ -214,8 +215,7 @@ class ValueTransfers:
         for call in calls:
             if user := self.users.pop(id(call), None):
                 self._requested.discard(id(call))
-                if stop := self._reading.pop(id(call), None):
-                    stop.set()
+                self._stop_reading(call)
                 self._recent |= user[1]
                 large |= user[1] if full_size(call.input.body) > _KEPT else set()
                 for name in user[1] & self._stops.keys():
@@ -228,6 +228,10 @@ class ValueTransfers:
                 self._stops.pop(name, threading.Event()).set()
         if large:
             self._delete(large, ())
+
+    def _stop_reading(self, call: ActiveCall) -> None:
+        if stop := self._reading.pop(id(call), None):
+            stop.set()
 
     def tick(self, now: float, held: Iterable[ActiveCall]) -> None:
         """Report the values that this worker holds, and delete the files that no call has needed lately."""

@@ -17,6 +17,7 @@ from agentd.execution.identity import Identity, read_identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
+from agentd.worker.call.streams import Stream
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
@@ -151,9 +152,7 @@ class Worker:
             post=inbox.post,
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
             full=inbox.callback_for(self._reporter.wait_for),
-            resume=lambda stream, portions: inbox.run(
-                lambda: stream.resume(portions, self._clock.monotonic())
-            ),
+            resume=lambda stream, portions: inbox.run(partial(self._resume, stream, portions)),
             hold=inbox.callback_for(self._reporter.hold_streams),
             assignment=self._latest_assignment,
             tick=self._watcher.tick,
@@ -375,6 +374,17 @@ class Worker:
         self._admission.backlogs.report(filled, self._clock.monotonic())
 
     def _carry_out(self, decisions: Decisions) -> None:
+        self._ask_committer(decisions)
+        if decisions.reads:
+            self._values.read_fields(decisions.reads)
+        if decisions.stale:
+            self._return(decisions.stale)
+        if decisions.skipped or decisions.refused:
+            self._commit_unrun(decisions.skipped, decisions.refused)
+        if decisions.ended:
+            self._on_ended(decisions.ended)
+
+    def _ask_committer(self, decisions: Decisions) -> None:
         if decisions.lookups:
             self._committer.look(decisions.lookups)
         if decisions.arrivals:
@@ -383,16 +393,8 @@ class Worker:
             self._committer.hold(decisions.holds)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
-        if decisions.reads:
-            self._values.read_fields(decisions.reads)
         if decisions.early:
             self._committer.commit(delay_commits(decisions.early))
-        if decisions.stale:
-            self._return(decisions.stale)
-        if decisions.skipped or decisions.refused:
-            self._commit_unrun(decisions.skipped, decisions.refused)
-        if decisions.ended:
-            self._on_ended(decisions.ended)
 
     def _commit_unrun(
         self, skipped: Sequence[ActiveCall], refused: Sequence[tuple[ActiveCall, Failure]]
@@ -435,6 +437,12 @@ class Worker:
 
     def _on_yielded(self, item: ActiveCall) -> None:
         self._values.pass_on_yielded(item, partial(self._committer.stream, item))
+
+    def _resume(self, stream: Stream, portions: int) -> None:
+        if stream.has_diverged:  # its commit replaces the cancellation
+            own = [call.message for call in self._in_flight.values() if call.stream is stream]
+            self._executors.cancel(own.__contains__)
+        stream.resume(portions, self._clock.monotonic())
 
     def _on_requested(self, request: CallRequest) -> None:
         self._committer.request(request._replace(answer=self._inbox.callback_for(request.answer)))

@@ -44,6 +44,11 @@ def ids_in(body: bytes) -> list[str]:
     return [found.decode() for found in dict.fromkeys(re.findall(_STORED, body))]
 
 
+def without_ids(body: bytes) -> bytes:
+    """Return a body without the IDs of its references."""
+    return re.sub(_STORED, MARK, body) if MARK in body else body
+
+
 def is_reference(value: Any) -> bool:
     """Return whether a JSON value is a reference."""
     if type(value) is not dict or type(value.get(KEY)) is not str:

@@ -185,6 +185,13 @@ class ActiveCall(Struct):
         is_read = bool(spec.schemas) or not passes
         return self.fetched is None and is_read and bool(ids_in(self.input.body))
 
+    def is_late(self, now: datetime) -> bool:
+        """Return whether it has expired; a dead letter that is sent again does not."""
+        expires = self.message.expires
+        if expires is None or self.message.reason:
+            return False
+        return self.has_expired or expires.timestamp() <= now.timestamp()
+
     def input_parts(self) -> list[Value]:
         """Return the values of its `parts`, or else its whole input."""
         body, ends = self.input.body, accumulate(size for _, _, size in self.parts)

@@ -134,6 +134,10 @@ def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
     item.gathers = tickets.entries()
     item.joined += tuple(_awaited_messages(item, slots))
     values = [slot for slot in slots if slot.message.content_type != ABSENT]
+    if ends := [
+        slot.message.expires for slot in values if slot.message.expires and not slot.message.reason
+    ]:
+        item.message = structs.replace(item.message, expires=min(ends))
     if arrived.is_fork:
         item.forwarded = calls_of_fork(route, item.message, arrived, slots)
         order = {name: place for place, name in enumerate(arrived.needs)}

@@ -9,17 +9,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import timedelta
 
+from msgspec import structs
+
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Argument
 from flowctl.model.states import CallStatus
 
 
 def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     """Return what is stored for a call; `arguments` are those of its task."""
-    route, message, spec = call.route, call.message, call.route.socket.spec
+    route, spec = call.route, call.route.socket.spec
+    message = _with_ttl(call)
     given = call.whole_input()
     fields = {
         path: text_at(path, given, parameters=arguments) if path else ""
@@ -38,6 +42,16 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
         since=call.received_at, partition=partition, due_at=due_at,
         limit_name=spec.limit_name(route.socket.queue), limit_partition=limited, fair_partition=fair,
     )  # fmt: skip
+
+
+def _with_ttl(call: ActiveCall) -> Message:
+    """Return the message of a call, which expires after the `ttl` of its plug; a debounce does not count."""
+    message, plug, debounce = call.message, call.route.inbound, call.route.socket.spec.debounce
+    if plug is None or not plug.spec.queue.ttl:
+        return structs.replace(message, expires=None) if message.reason else message
+    seconds = plug.spec.queue.ttl + (debounce.longest if debounce else 0.0)
+    expires = call.received_at + timedelta(seconds=seconds)
+    return structs.replace(message, expires=expires, reason="", origin="")
 
 
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:

@@ -30,7 +30,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.failed_tickets import after_cancellation, after_failure, noticed_failure
-from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.messages import DIVERGED, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
@@ -93,6 +93,8 @@ class CallEnd(msgspec.Struct):
     """The outputs have left while the call ran."""
     version: int = 0
     """The version of the processor that decided the outcome."""
+    emitted: Sequence[Event] = ()
+    """The events of the function that are written with the outcome."""
     input: Value | None = None
     """The whole input of the function; None for that in the message."""
 
@@ -194,7 +196,7 @@ def _route(
     delay = next_attempt(
         rule, message, outcome.failure, outcome.classes, jitter, outcome.retry_after
     )
-    if delay is None:
+    if delay is None or outcome.failure.type == DIVERGED:
         return _route_failure(route, message, outcome, received_at)
     return _route_retry(route, message, outcome, received_at, delay)
 
@@ -361,6 +363,8 @@ def _route_retry(
 ) -> Finished:
     call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
     again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False)
+    if route.inbound and again.expires:  # the `ttl` of its plug, which begins again
+        again = msgspec.structs.replace(again, expires=None)
     queue = route.queue
     if outcome.retry:
         queue, again = next_input(again, outcome.retry, route.network, route.queues)

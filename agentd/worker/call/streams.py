@@ -1,42 +1,87 @@
 """Streams: calls whose values leave when they are yielded. Pure.
 
-A value is identified by its position. So are its messages and its index in a gather, and an attempt that
-follows another drops as many values as have left.
+A value is identified by its position. So are its messages and its index in a gather. An attempt that follows
+another drops as many values as have left, and continues only if their checksum is the same.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
+from typing import NamedTuple
 
 from agentd.worker.call.routing import CallOutput
+from flowctl.model.calls.commits import Passed
 from flowctl.portable.references import MARK, ids_in
 
 CREDITS = 4
 """Portions of values that an executor may send before the first of them has left."""
 
 
+class StreamValue(NamedTuple):
+    """A value that is not committed."""
+
+    output: CallOutput
+    position: int
+    ends_portion: bool
+
+
+class Progress(NamedTuple):
+    """How far the committer has followed an attempt."""
+
+    passed: Passed
+    """The values that have left, in this attempt or before."""
+    position: int = 0
+    """The number of values that the generator has yielded."""
+    checksum: bytes = b""
+    """That of these values."""
+    has_diverged: bool = False
+    """They differ from those that have left; no further value leaves."""
+
+    def after(self, value: StreamValue, contents: Mapping[str, str]) -> Progress:
+        """Return the progress after a value; `contents` has the checksums of stored values."""
+        if self.has_diverged:
+            return self
+        position, passed = value.position + 1, self.passed
+        checksum = _checksum(self.checksum if value.position else b"", value.output, contents)
+        if position == passed.checked and checksum != passed.checksum:
+            return self._replace(has_diverged=True)
+        if position > passed.count:
+            passed = Passed(position, position, checksum)
+        return Progress(passed, position, checksum)
+
+
+def _checksum(before: bytes, value: CallOutput, contents: Mapping[str, str]) -> bytes:
+    body = value.body
+    for value_id in ids_in(body):  # each attempt draws other IDs
+        body = body.replace(value_id.encode(), contents.get(value_id, value_id).encode())
+    head = f"{value.content_type} {value.plug or ''}\n".encode()
+    return hashlib.blake2b(before + head + body, digest_size=16).hexdigest().encode()
+
+
 class Stream:
     """The values of one attempt. The worker's main thread adds them, and the committer's takes them."""
 
     def __init__(self) -> None:
-        self.values: list[tuple[CallOutput, bool]] = []
-        """Those that are not committed, and whether each ends a portion."""
+        self.values: list[StreamValue] = []
         self.unstored: list[str] = []
         """The IDs of their large values that are not in the store yet; these hold back all later values."""
-        self.position = 0
-        """The position of the first of them."""
-        self.left: int | None = None
-        """How many values earlier attempts have passed on; None until that is read."""
+        self.contents: dict[str, str] = {}
+        """The checksums of those that are stored."""
+        self.progress: Progress | None = None
+        """None until it is read what earlier attempts have passed on."""
         self.sent = 0
-        """The number of messages for all values up to `position`."""
+        """The number of messages for the first `counted` values."""
+        self.counted = 0
+        self.added = 0
+        """The number of values since the generator was started."""
         self.has_ended = False
         self.is_announced = False
         """Whether the committer knows that there are values."""
         self.announce: Callable[[], None] | None = None
         """Notifies the committer; without it, the values stay here and the executor never waits."""
         self.send_credit: Callable[[], None] = lambda: None
-        self._added = self._repeated = 0
         self.waited = 0.0
         """Seconds for which its executor had no credit, except since `_waits_since`."""
         self._portions, self._waits_since = 0, 0.0
@@ -46,40 +91,45 @@ class Stream:
         """Whether its executor has no credit."""
         return self._portions >= CREDITS
 
+    @property
+    def has_diverged(self) -> bool:
+        """Whether it has yielded other values than those that have left."""
+        return self.progress is not None and self.progress.has_diverged
+
     def restart(self) -> None:
-        """Drop as many values as were added: the attempt starts again in another executor."""
-        self._repeated, self.waited = self._added, 0.0
+        """Begin at the first position: the attempt starts again in another executor."""
+        self.added = 0
+        self.waited = 0.0
 
     def add(self, value: CallOutput, *, ends_portion: bool, now: float) -> None:
         """Add a yielded value."""
-        if self._repeated:
-            self._repeated -= 1
-            if ends_portion:
-                self.send_credit()
-            return
-        self._added += 1
         if MARK in value.body:
             self.unstored += ids_in(value.body)
             self.is_announced = False
-        self.values.append((value, ends_portion))
+        self.values.append(StreamValue(value, self.added, ends_portion))
+        self.added += 1
         if ends_portion:
             self._portions, self._waits_since = self._portions + 1, now
         if self.announce and not self.is_announced:
             self.is_announced = True
             self.announce()
 
-    def stored_values(self) -> list[tuple[CallOutput, bool]]:
+    def stored_values(self) -> list[StreamValue]:
         """Return the first values, as far as they may leave."""
         values, waiting = self.values[:], set(self.unstored)  # in this order, for the other thread
         if not waiting:
             return values
-        return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item[0].body)), values))
+        return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item.output.body)), values))
 
-    def remove(self, count: int, messages: int) -> None:
-        """Remove the first values, for which so many messages have left."""
-        self.sent += messages
-        del self.values[:count]
-        self.position += count
+    def advance(self, values: Sequence[StreamValue], progress: Progress, sent: int) -> None:
+        """Remove the first values, which are committed."""
+        self.progress = progress
+        self.sent = sent
+        self.counted = max(self.counted, progress.position)
+        del self.values[: len(values)]
+        for value in values if self.contents else ():
+            for value_id in ids_in(value.output.body):
+                self.contents.pop(value_id, None)
 
     def resume(self, portions: int, now: float) -> None:
         """Let the executor send so many further portions."""

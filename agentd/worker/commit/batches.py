@@ -34,6 +34,8 @@ class Commit(Struct):
 
     item: ActiveCall
     finished: Finished
+    outcome: CallEnd | None = None
+    """Kept for a stream, and for a call that may have been one in an earlier attempt."""
 
 
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
@@ -50,14 +52,18 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     finished.input_size = full_size(item.message.body)
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = keep(given)
-    finished.events = (*item.emitted.give(), *finished.events)
+    outcome.emitted = outcome.emitted or item.emitted.give()
+    finished.events = (*outcome.emitted, *finished.events)
     if outcome.entries or outcome.failure:
         add_entries(item, finished, outcome)
     if (outcome.sends or outcome.failure) and item.route.processor.spec.source.django:
         finished.entries = django_entries(finished, outcome.classes)
     if item.input.body.find(LINK_MARK) >= 0:  # `in` takes four times as long
         hide_links(finished)
-    return _commit(item, finished)
+    commit = _commit(item, finished)
+    if item.stream or item.redelivered or item.message.again or item.message.attempt > 1:
+        commit.outcome = outcome
+    return commit
 
 
 def unrun_commits(

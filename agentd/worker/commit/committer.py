@@ -29,7 +29,7 @@ from agentd.worker.commit.recording import record, record_keyed_tags, record_tag
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
-from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream
+from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream, stream_commits
 from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.intake.consumer import Consumer
@@ -289,7 +289,7 @@ class Committer:
             self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
 
     def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
-        if streams := [commit for commit in commits if commit.item.stream]:
+        if streams := stream_commits(self._control, commits):
             self._commit_values([commit.item for commit in streams])
             for commit in streams:
                 end_stream(self._control, self._callbacks.assignment(), commit)

@@ -14,13 +14,14 @@ from math import inf
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.duplicates import LEASE
-from agentd.worker.intake.partition_demand import Demand, intake_queues
+from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
 from flowctl.failpoints import reach
 from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.naming import whole_queue
 from flowctl.services.control import Control
 
 BUSY_POLL, IDLE_POLL = 0.04, 0.25
@@ -63,6 +64,8 @@ class HeldCallFeed:
         self._lapsed: dict[tuple[str, int | None], float] = {}
         """Since when each lease of another worker is seen with this expiry."""
         self._intake = _Intake(control, worker)
+        self._consumed: frozenset[str] = frozenset()
+        self._lengths: dict[str, int] = {}
         self._unread = _Unread(count_unread)
 
     def set_demand(self, demands: Sequence[Demand]) -> None:
@@ -75,7 +78,9 @@ class HeldCallFeed:
         """Report the queues in which `count_unread` has found messages; those received until then are stored."""
         mine, now = self._demand.assignment, self._control.clock.monotonic()
         is_elsewhere = mine is not None and mine.workers > 1 and not self._intake.is_open
-        self._unread.report(counts[-1], now, is_elsewhere=is_elsewhere)
+        # A queue at its `max_length` is read only after lower calls have made room.
+        filled = [queue for queue in counts[-1] if whole_queue(queue) not in self._lengths]
+        self._unread.report(filled, now, is_elsewhere=is_elsewhere)
         self.due = 0.0
 
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
@@ -116,9 +121,8 @@ class HeldCallFeed:
         demand, now = self._demand, self._control.clock.monotonic()
         if demand.assignment is not self._assignment and demand.assignment:
             self._assign(demand.assignment)
-        if self._intake.update(demand, now, is_storing=is_storing):
-            self._set_intake(self._intake.queues if self._intake.is_open else frozenset())
-        self.due = min(self._intake.due, self._unread.count(now))
+        self._intake.update(demand, now, is_storing=is_storing)
+        self.due = min(self._intake.due, self._unread.count(now), self._follow_intake(now))
         if not self._sockets:
             return []
         partitions = self._control.store.traffic.partitions
@@ -129,6 +133,18 @@ class HeldCallFeed:
             self._check_leases(now)
         self.due = min(self.due, self._checked + CHECK_INTERVAL)
         return self._take(demand, now) if demand.accepts else []
+
+    def _follow_intake(self, now: float) -> float:
+        """Consume the queues of the intake, except those at their `max_length`; return when to look again."""
+        queues = self._intake.queues if self._intake.is_open else frozenset()
+        full: set[str] = set()
+        if queues and self._lengths:
+            full = self._control.store.traffic.partitions.full_queues(self._lengths)
+            queues = frozenset(queue for queue in queues if whole_queue(queue) not in full)
+        if queues != self._consumed:
+            self._consumed = queues
+            self._set_intake(queues)
+        return now + BUSY_POLL if full else inf
 
     def close(self) -> None:
         """End the leases."""
@@ -146,6 +162,7 @@ class HeldCallFeed:
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
         self._assignment, self._sockets = assignment, sockets
+        self._lengths = held_lengths(assignment)
         self._has_returns = self._renewed > -inf  # under a new name, perhaps
         self.is_needed = bool(sockets)
         if sockets:
@@ -265,41 +282,39 @@ class _Intake:
         """When it got the lease, or stopped consuming."""
         self._opens = inf
 
-    def update(self, demand: Demand, now: float, *, is_storing: bool) -> bool:
-        """Get, keep or release the lease; return whether `is_open` has changed."""
+    def update(self, demand: Demand, now: float, *, is_storing: bool) -> None:
+        """Get, keep or release the lease."""
         queues = frozenset(intake_queues(demand.assignment if demand.accepts else None))
         if queues != self.queues:
-            was_open, self.queues = self.is_open, queues
-            self.is_open, self._since, self._opens, self.due = False, now, inf, now
-            if was_open:
-                self.due = now + HANDOVER
-                return True
+            self.due = now + HANDOVER if self.is_open else now
+            self.queues = queues
+            self.is_open = False
+            self._since = now
+            self._opens = inf
         if now < self.due:
-            return False
+            return
         if queues and demand.assignment:
-            return self._acquire(demand.assignment, now)
-        self.due = now + HANDOVER if is_storing else inf
-        if not is_storing:
+            self._acquire(demand.assignment, now)
+        elif is_storing:
+            self.due = now + HANDOVER
+        else:
+            self.due = inf
             self.release()
-        return False
 
-    def _acquire(self, assignment: Assignment, now: float) -> bool:
-        name, was_open = CallId(f"intake-{assignment.processor.id}"), self.is_open
+    def _acquire(self, assignment: Assignment, now: float) -> None:
+        name = CallId(f"intake-{assignment.processor.id}")
         if not self._control.store.traffic.owners.lease(self._worker, [name], LEASE):
-            self.is_open, self._id, self._opens, self.due = (
-                False,
-                CallId(""),
-                inf,
-                now + CHECK_INTERVAL,
-            )
-            return was_open
+            self.is_open = False
+            self._id = CallId("")
+            self._opens = inf
+            self.due = now + CHECK_INTERVAL
+            return
         if not self._id:
             self._id, self._since = name, now
         if self._opens == inf and (self._is_alone() or now - self._since >= LEASE):
             self._opens = now + (HANDOVER if assignment.workers > 1 else 0.0)
         self.is_open = now >= self._opens
         self.due = now + (LEASE / 4 if self.is_open else BUSY_POLL)
-        return self.is_open != was_open
 
     def _is_alone(self) -> bool:
         """Return whether the broker has taken back the messages of former consumers, which come first."""

@@ -14,12 +14,13 @@ from msgspec import structs
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallOutput, call_event
 from agentd.worker.call.stream_plugs import StreamPlugs
-from agentd.worker.call.streams import Stream
-from agentd.worker.commit.batches import Commit
+from agentd.worker.call.streams import Progress, Stream, StreamValue
+from agentd.worker.commit.batches import Commit, commit_of
+from agentd.worker.commit.value_checksums import stored_checksum
 from flowctl.errors import FlowError
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Yielded
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import DIVERGED, Failure, Message, Outgoing
 from flowctl.model.calls.tickets import at_stream_end
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
@@ -29,7 +30,7 @@ from flowctl.system.backoff import Backoff
 from flowctl.text.formatting import plural
 
 MAX_WAITING = 2000
-"""Ready messages in a queue from which the streams into it wait."""
+"""Ready messages and held calls of a queue from which the streams into it wait."""
 _PAUSES = Backoff(0.02, 0.25, factor=1.5)
 """Seconds between looks at queues that streams wait for."""
 _REPORTED_AFTER = 1.0
@@ -65,16 +66,33 @@ class _Taken(NamedTuple):
 
     call: ActiveCall
     stream: Stream
-    values: list[tuple[CallOutput, bool]]
+    values: list[StreamValue]
     plugs: StreamPlugs
 
-    def yielded(self, left: int) -> Yielded:
-        """Return the commit of those that follow the first `left` of the call."""
-        call, start = self.call, max(left, self.stream.position)
-        fresh = [value for value, _ in self.values[start - self.stream.position :]]
+    def step(self, progress: Progress) -> _Step:
+        """Return what follows from the values; the stream is not changed."""
+        fresh: list[CallOutput] = []
+        start, sent = progress.passed.count, self.stream.sent
+        for value in self.values:
+            is_fresh = value.position >= progress.passed.count
+            progress = progress.after(value, self.stream.contents)
+            if progress.has_diverged:
+                break
+            if is_fresh:
+                fresh.append(value.output)
+            elif value.position >= self.stream.counted:
+                sent += len(self.plugs.messages([value.output], value.position))
         outgoing = self.plugs.messages(fresh, start)
-        is_recorded = call.route.processor.spec.track == "all"
-        return Yielded(call.message.id, start, fresh, outgoing, is_recorded)
+        is_recorded = self.call.route.processor.spec.track == "all"
+        checksum = progress.passed.checksum
+        yielded = Yielded(self.call.message.id, start, fresh, outgoing, is_recorded, checksum)
+        return _Step(progress, yielded, sent + len(outgoing))
+
+
+class _Step(NamedTuple):
+    progress: Progress
+    yielded: Yielded
+    sent: int
 
 
 def commit_values(
@@ -84,30 +102,29 @@ def commit_values(
     sent: Sequence[Outgoing] = (),
 ) -> CommittedValues:
     """Commit what these calls have yielded so far; after an error, the values are still theirs."""
-    streams, taken = (
-        control.store.traffic.streams,
-        list(_take(calls, assignment, control.clock.now())),
-    )
-    new = [part.call for part in taken if part.stream.left is None]
-    left = {part.call.message.id: part.stream.left or 0 for part in taken}
-    left |= streams.lengths([call.message.id for call in new]) if new else {}
+    streams = control.store.traffic.streams
+    taken = list(_take(calls, assignment, control.clock.now()))
+    new = [part.call for part in taken if part.stream.progress is None]
+    passed = streams.passed([call.message.id for call in new]) if new else {}
+    left = {call_id: own.count for call_id, own in passed.items()}
     # A worker that died may not have published them, and the scheduler leaves running calls alone.
     orphaned = [call.message.id for call in new if call.may_be_duplicate and left[call.message.id]]
     repeats = streams.unsent(orphaned) if orphaned else []
-    batch = [part.yielded(left[part.call.message.id]) for part in taken]
-    if batch or sent:
-        streams.commit([y for y in batch if y.values], sent, lambda: _begin(control, new, left))
+    steps = [
+        part.step(part.stream.progress or Progress(passed[part.call.message.id])) for part in taken
+    ]
+    if steps or sent:
+        batch = [step.yielded for step in steps if step.yielded.values]
+        streams.commit(batch, sent, lambda: _begin(control, new, left))
     done = CommittedValues([], [message.as_repeat() for message in repeats], [])
-    for (call, stream, values, plugs), yielded in zip(taken, batch, strict=True):
-        stream.left, call.is_recorded = left[call.message.id], True
-        repeated = [value for value, _ in values[: yielded.start - stream.position]]
-        stream.remove(
-            len(values), len(plugs.messages(repeated, stream.position)) + len(yielded.outgoing)
-        )
+    for (call, stream, values, plugs), step in zip(taken, steps, strict=True):
+        call.is_recorded = True
+        stream.advance(values, step.progress, step.sent)
         done.calls.append(call)
-        done.outgoing.extend(yielded.outgoing)
-        if portions := sum(ends_portion for _, ends_portion in values):
-            queues = plugs.paced_queues() if yielded.values else ()
+        done.outgoing.extend(step.yielded.outgoing)
+        portions = sum(value.ends_portion for value in values)
+        if portions or stream.has_diverged:
+            queues = plugs.paced_queues() if step.yielded.values else ()
             done.credits.append(Credit(stream, portions, queues))
     return done
 
@@ -117,12 +134,8 @@ def _take(calls: Sequence[ActiveCall], assignment: Assignment, now: datetime) ->
         assert call.stream is not None
         call.stream.is_announced = False  # first: a later value is announced again
         if values := call.stream.stored_values():
-            yield _Taken(
-                call,
-                call.stream,
-                values,
-                StreamPlugs(assignment, call.route, call.message, call.gathers, now),
-            )
+            plugs = StreamPlugs(assignment, call.route, call.message, call.gathers, now)
+            yield _Taken(call, call.stream, values, plugs)
 
 
 def _begin(control: Control, calls: Sequence[ActiveCall], lengths: Mapping[CallId, int]) -> None:
@@ -141,14 +154,42 @@ def _resumed(call: Call, length: int, now: datetime) -> Event:
     return call_event(call, "resumed", note, now)
 
 
+def stream_commits(control: Control, commits: Sequence[Commit]) -> list[Commit]:
+    """Return the commits of streams; a call whose socket no longer streams becomes one if values have left."""
+    doubted = [own for own in commits if own.outcome and not own.item.stream]
+    if doubted := [own for own in doubted if not own.item.message.canvas]:
+        passed = control.store.traffic.streams.passed([own.item.message.id for own in doubted])
+        for commit in doubted:
+            if passed[commit.item.message.id].count:
+                _make_stream(control, commit)
+    return [commit for commit in commits if commit.item.stream]
+
+
+def _make_stream(control: Control, commit: Commit) -> None:
+    assert commit.outcome is not None
+    stream = Stream()
+    for output in () if commit.outcome.failure else commit.outcome.outputs or ():
+        stream.add(output, ends_portion=False, now=0.0)
+    for value_id in stream.unstored:
+        stream.contents[value_id] = stored_checksum(control, value_id, commit.item.message.id)
+    stream.unstored.clear()
+    commit.item.stream = stream
+    commit.finished = commit_of(commit.item, commit.outcome).finished
+
+
 def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None:
     """Complete the outcome of a stream whose values are all committed: with the messages for its gathers."""
-    call, finished, stream = commit.item, commit.finished, commit.item.stream
+    call, stream = commit.item, commit.item.stream
     if stream is None or stream.has_ended:
         return
-    if stream.left is None:
-        stream.left = control.store.traffic.streams.lengths([call.message.id])[call.message.id]
-    total = max(stream.left, stream.position)
+    if stream.progress is None:
+        passed = control.store.traffic.streams.passed([call.message.id])
+        stream.progress = Progress(passed[call.message.id])
+    total = stream.progress.passed.count
+    is_short = commit.finished.call.status is CallStatus.FINISHED and stream.added < total
+    if stream.has_diverged or is_short:
+        _fail_diverged(commit, total)
+    finished = commit.finished
     finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:
         now = control.clock.now()
@@ -157,6 +198,18 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
         stream.sent += len(ends)  # a run is complete when each output has its call
     finished.is_reported, stream.has_ended = call.is_recorded, True
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
+
+
+def _fail_diverged(commit: Commit, count: int) -> None:
+    assert commit.outcome is not None
+    text = (
+        f"an earlier attempt has passed on {plural(count, 'value')}, and this one began with others;"
+        " `flowctl replay` starts again as a new run"
+    )
+    outcome = structs.replace(
+        commit.outcome, failure=Failure(type=DIVERGED, message=text), sends=(), retry=None, is_requeued=False
+    )  # fmt: skip
+    commit.finished = commit_of(commit.item, outcome).finished
 
 
 class QueueWatch:
@@ -201,5 +254,12 @@ class QueueWatch:
     def _long_queues(self, queues: set[str]) -> set[str]:
         with suppress(FlowError):  # an outage stops the confirms, and so the stream
             depths = self._control.broker.depth(queues) if queues and not self.is_off else {}
-            return {queue for queue, depth in depths.items() if depth.ready >= MAX_WAITING}
+            held = (
+                self._control.store.traffic.partitions.lengths(depths, MAX_WAITING)
+                if depths
+                else {}
+            )
+            return {
+                name for name, depth in depths.items() if depth.ready + held[name] >= MAX_WAITING
+            }
         return set()

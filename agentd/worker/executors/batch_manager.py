@@ -194,6 +194,9 @@ class BatchManager(ExecutorManager):
             if not self.has_room():
                 return False
             batch = min(due, key=lambda batch: (batch.calls[0].route.rank, batch.due))
+            if expired := batch.withdraw_expired(self._clock.now()):
+                self._worker.returned(expired)  # the admission refuses them
+                continue
             if not self._start(members := batch.take()):
                 batch.extend(members)
                 return False

@@ -16,6 +16,8 @@ from pathlib import Path
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.call.streams import Stream
+from agentd.worker.commit.value_checksums import file_checksum
 from flowctl.errors import Malformed, NotFound, TooLarge
 from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
@@ -80,6 +82,13 @@ class ValueFolder:
                 transfers.put(self._control, url, self._network, path, may_link=self._may_link)
                 path.unlink()
 
+    def store_yielded(self, ids: Iterable[str], stream: Stream) -> None:
+        """Store large values of a stream, and note their checksums."""
+        for value_id in ids:
+            if path := self._take(f"{value_id}{WRITTEN}"):
+                stream.contents[value_id] = file_checksum(path)
+            self.store([value_id])
+
     def store_outcome(self, outcome: CallEnd) -> None:
         """Store the values of an outcome."""
         self.store(ids_of(outcome))
@@ -102,8 +111,9 @@ class ValueFolder:
 
     def finish(self, call: ActiveCall, outcome: CallEnd) -> None:
         """Store the values of an outcome in this thread, and delete the files of its call."""
-        while call.stream and call.stream.unstored:
-            self.store([call.stream.unstored.pop()])
+        if call.stream:
+            self.store_yielded(call.stream.unstored, call.stream)
+            call.stream.unstored.clear()
         self.store_outcome(outcome)
         if outcome.failure or call.fetched is not None:
             delete(self.withdraw(ids_in(call.input.body), [call.message.id]))

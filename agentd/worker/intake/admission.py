@@ -101,11 +101,7 @@ def refuse_without_time(call: ActiveCall, _admission: Admission) -> Decision | N
 
 def refuse_expired(call: ActiveCall, admission: Admission) -> Decision | None:
     """Refuse a call whose message has expired."""
-    expires = call.message.expires
-    if expires is None:
-        return None
-    is_over = call.has_expired or expires.timestamp() <= admission.clock.now().timestamp()
-    return EXPIRED if is_over else None
+    return EXPIRED if call.message.expires and call.is_late(admission.clock.now()) else None
 
 
 def join_value(call: ActiveCall, admission: Admission) -> Decision | None:

@@ -10,6 +10,7 @@ from bisect import insort
 from collections.abc import Iterable, Sequence
 from copy import copy
 from dataclasses import dataclass, field
+from datetime import datetime
 from operator import attrgetter
 
 from agentd.worker.call.active_call import ActiveCall, CallState
@@ -21,6 +22,8 @@ MAX_BYTES = 64 << 20
 """Of all inputs of a batch, with the stored values that they refer to; a single value may be larger."""
 _REDELIVERED_WAIT = 0.05
 """Most seconds that a call waits for others if it may have done so in another worker."""
+_BEFORE_EXPIRY = 1.0
+"""Seconds by which a batch is due before one of its calls expires."""
 _rank = attrgetter("route.rank")
 
 
@@ -56,6 +59,12 @@ class OpenBatch:
         self.extend(calls[count:])
         return calls[:count]
 
+    def withdraw_expired(self, now: datetime) -> list[ActiveCall]:
+        """Remove and return the calls that have expired."""
+        if expired := [call for call in self.calls if call.message.expires and call.is_late(now)]:
+            self.extend([call for call in self.withdraw() if not call.is_late(now)])
+        return expired
+
     def withdraw(self) -> list[ActiveCall]:
         """Remove and return all calls."""
         calls, self.calls, self._bytes = self.calls, [], 0
@@ -68,6 +77,9 @@ class OpenBatch:
 
     def _insert(self, call: ActiveCall) -> None:
         wait = min(self.rule.wait, _REDELIVERED_WAIT) if call.redelivered else self.rule.wait
+        if expires := call.message.expires:
+            left = max(0.0, expires.timestamp() - call.received_at.timestamp())
+            wait = min(wait, max(left / 2, left - _BEFORE_EXPIRY))
         due = call.delivered + wait
         self.due = min(self.due, due) if self.calls else due
         insort(self.calls, call, key=_rank)

@@ -57,14 +57,10 @@ class FieldLine:
         for call in calls:
             if call.state not in _ARRIVING or call.place is not None:
                 passed.ready.append(call)
-            elif SIGN in call.input.body and MARK in call.input.body:
-                time = _unread_time(call)
-                call.unread = time + self._unread_fields(call)
-                entries.append(_Entry(call, is_undelayed=bool(time)))
+            else:
+                entries.append(self._entry(call))
                 if call.unread:
                     passed.reads.append(call)
-            else:
-                entries.append(_Entry(call, is_undelayed=False))
         blocked = set()
         for entry in entries:
             call = entry.call
@@ -82,6 +78,14 @@ class FieldLine:
         entries, self.entries = self.entries, []
         return [entry.call for entry in entries]
 
+    def _entry(self, call: ActiveCall) -> _Entry:
+        """Return the entry of an arriving call, and set the fields that are to be read for it."""
+        if SIGN not in call.input.body or MARK not in call.input.body:
+            return _Entry(call, is_undelayed=False)
+        time = _unread_time(call)
+        call.unread = time + self._unread_fields(call)
+        return _Entry(call, is_undelayed=bool(time))
+
     def _unread_fields(self, call: ActiveCall) -> list[StoredField]:
         socket, message = call.route.socket, call.message
         spec = socket.spec
@@ -91,7 +95,7 @@ class FieldLine:
         fields = []
         for path in spec.tags.values() if is_new else ():
             fields += unread(path, given, message.argument, parameters=parameters)
-        if not (is_new and is_join(call)):
+        if not (is_new and is_join(call, self._arguments)):
             for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule} - {""}:
                 fields += unread(path, given, parameters=parameters)
         elif spec.join.field:

@@ -12,7 +12,7 @@ from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.calls.held_calls import Place, TakenCall
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.networks.naming import priority_queue
+from flowctl.model.networks.naming import priority_queue, whole_queue
 
 INTAKE_PREFETCH = 2000
 """Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""
@@ -53,7 +53,14 @@ class PartitionIntake:
 
     def windows(self, *, accepts: bool) -> dict[str, int]:
         """Return the prefetch of those lanes."""
-        return dict.fromkeys(self.queues, INTAKE_PREFETCH if accepts else 0)
+        assignment = self._demand.assignment
+        lengths = held_lengths(assignment) if assignment else {}
+        return {
+            queue: min(INTAKE_PREFETCH, lengths.get(whole_queue(queue), INTAKE_PREFETCH))
+            if accepts
+            else 0
+            for queue in self.queues
+        }
 
     def change(self, demand: Demand) -> Demand | None:
         """Return the demand for the committer; None if it is unchanged."""
@@ -77,6 +84,16 @@ def intake_queues(assignment: Assignment | None) -> dict[str, int]:
             whole[plug.queue] = sockets[plug.spec.target].default_priority(plug)
     parts = {priority_queue(q, own): own for q in whole for own in assignment.priorities.get(q, ())}
     return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
+
+
+def held_lengths(assignment: Assignment) -> dict[str, int]:
+    """Return the `max_length` of the queues of the intake: with so many held calls, it leaves the rest in the queue."""
+    queues = intake_queues(assignment)
+    return {
+        plug.queue: plug.spec.queue.max_length
+        for plug in assignment.inbound
+        if plug.spec.queue.max_length and plug.queue in queues
+    }
 
 
 def taken_window(pace: MeanDuration, capacity: int) -> int:

@@ -57,6 +57,15 @@ class Finished(Struct, kw_only=True):
     """Returns the call to send for a chord that `entries` complete."""
 
 
+class Passed(Struct, frozen=True):
+    """The values that a stream has passed on."""
+
+    count: int = 0
+    checked: int = 0
+    """How many of them the checksum covers; workers of 0.5.0 do not update it."""
+    checksum: bytes = b""
+
+
 class Yielded(Struct):
     """The commit of values of a stream, whose call still runs."""
 
@@ -67,6 +76,8 @@ class Yielded(Struct):
     outgoing: Sequence[Outgoing]
     record: bool = True
     """False if `track` excludes the values: only their number and their outbox are stored."""
+    checksum: bytes = b""
+    """That of all values of the call up to the last of these."""
 
 
 class Committed(Struct):

@@ -85,9 +85,10 @@ class _Decision:
         awaiting = tickets.awaiting()
         self._gathers = [own.name for own in awaiting if own.generator]
         self._open = [own for own in awaiting if own.name not in self._handled]
+        self._direct = self._find_direct()
 
     def aftermath(self) -> Aftermath:
-        concerned = self._concerned()
+        concerned = [own for own in self._direct if own.generator]
         waiting = self._waiting(concerned)
         given = {
             name: branch(ticket, 0, 1, FAILED_HERE)
@@ -97,8 +98,8 @@ class _Decision:
         omitting = [own for own in concerned if own.name not in waiting]
         absences = [
             self._tickets.absence(self._message, own, "", self._reason(own))
-            for own in self._open
-            if own in omitting or (own.name not in waiting and not own.generator)
+            for own in self._direct
+            if own.name not in waiting
         ]
         outgoing = self._tickets.replace(given).pass_on(self._message, [*self._reports, *absences])
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
@@ -109,16 +110,14 @@ class _Decision:
                 records.append(self._record(notice.message, gather, CallStatus.QUEUED))
         return Aftermath(outgoing, records, bool(waiting))
 
-    def _concerned(self) -> list[Collector]:
-        """Return the innermost gathers, unless an error plug leads to them."""
-        if not any(own.generator for own in self._open):
-            return []
-        nearest = self._collectors.nearest(self._call.socket, self._gathers)
+    def _find_direct(self) -> list[Collector]:
+        """Return the open collectors that the call reaches without passing a gather."""
         # A value in the queue of a gather is past all other plugs.
-        own_socket = [
-            own for own in self._open if own.generator and own.socket == self._call.socket
-        ]
-        return own_socket or [own for own in self._open if own.name in nearest]
+        gathers = [self._collectors.by_name[name] for name in self._gathers]
+        names = {own.name for own in gathers if own.socket == self._call.socket}
+        if self._open and not names:
+            names = self._collectors.nearest(self._call.socket, self._gathers)
+        return [own for own in self._open if own.name in names]
 
     def _waiting(self, concerned: Sequence[Collector]) -> set[str]:
         """Return the collectors whose tickets the call keeps."""
@@ -126,7 +125,7 @@ class _Decision:
         if not self._is_final:
             waiting |= {
                 join.name
-                for join in self._open
+                for join in self._direct
                 if not join.generator and self._behind(join).isdisjoint(self._gathers)
                 and self._behind(join).isdisjoint(self._handled)
             }  # fmt: skip

@@ -271,6 +271,10 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | StoredField | No
             return None
         except msgspec.ValidationError:  # the value has another shape
             pass
+    return _follow(body, steps)
+
+
+def _follow(body: msgspec.Raw | None, steps: Steps) -> Scalar | StoredField | None:
     decode = _level_decoder()
     for done in range(len(steps) + 1):
         if body is None:
@@ -279,9 +283,8 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | StoredField | No
         if isinstance(level, dict) and KEY in level:
             return _in_reference(json.loads(bytes(body)), steps[done:])
         if done == len(steps):
-            return (
-                None if isinstance(level, (list, dict)) else level
-            )  # a union would be made at each call
+            # A union would be made at each call.
+            return None if isinstance(level, (list, dict)) else level
         if isinstance(level, list):
             index = _index(steps[done], len(level))
             body = None if index is None else level[index]

@@ -23,6 +23,8 @@ PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
 OMITTED = "omitted"
 """The type of the failure of a cancelled call that makes its run partial: a gather or join lacks a value."""
+DIVERGED = "diverged"
+"""The type of the failure of a stream that yields other values than an earlier attempt has passed on."""
 INCOMPLETE = "incomplete"
 """The type of the failure of a gather or join that cannot run, because a value is missing."""
 HIGH, NORMAL, LOW = PRIORITIES

@@ -278,7 +278,10 @@ def _without_position(ticket: Gather, mark: str) -> Gather:
     if mark not in marks:
         return ticket
     start = len(marks) - 1 - marks[::-1].index(mark)
-    plain = ((index, total, "") for index, total, _ in ticket.branches[start:])
+    plain = (
+        (index, total, own if own == FAILED_HERE else "")
+        for index, total, own in ticket.branches[start:]
+    )
     return structs.replace(ticket, branches=(*ticket.branches[:start], *plain))
 
 

@@ -71,11 +71,13 @@ class Collectors(Struct, frozen=True):
         ]
 
     def nearest(self, socket: str, gathers: Collection[str]) -> set[str]:
-        """Return those of some gathers that the outputs of a socket can reach without passing another of them."""
+        """Return the joins, and these gathers, that a socket can reach without passing one of the gathers."""
         closed = {self.by_name[name].queue: name for name in gathers}
         passed = _below(self.ways, socket, closed)
         queues = (way.queue for source in passed for way in self.ways.get(source, ()))
-        return {closed[queue] for queue in queues if queue in closed}
+        joins = (own for own in self.by_name.values() if not own.generator)
+        found = {closed[queue] for queue in queues if queue in closed}
+        return found | {join.name for join in joins if join.socket in passed}
 
     def around(self, socket: str, queue: str) -> list[Collector]:
         """Return the collectors whose generator or fork lies before a socket with this queue; the outermost first."""

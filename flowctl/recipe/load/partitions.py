@@ -36,6 +36,9 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
         yield "limit", "a limit requires `concurrency` or `rate`", "add `concurrency: 1`"
     if limit and limit.rate and limit.rate.scope is RateScope.WORKER:
         yield "limit.rate.scope", "a limit applies to all workers together", "remove `scope`"
+    if limit and limit.concurrency and owner.canvas:
+        message = "has no effect on a canvas, whose call ends when its first steps are sent"
+        yield "limit.concurrency", message, "limit the sockets of its steps"
     if debounce and debounce.longest < debounce.wait:
         yield "debounce.max", "is shorter than `wait`", ""
     if debounce and owner.track is not Track.ALL:

@@ -138,7 +138,7 @@ class SampleWriter:
     def _streamed(self, call: Call) -> tuple[Value, ...] | None:
         """Return all values of a stream; None if they are not all recorded, or too many."""
         streams, values = self._control.store.traffic.streams, list[Value]()
-        length = streams.lengths([call.id])[call.id]
+        length = streams.passed([call.id])[call.id].count
         while len(values) < length <= _MOST_STREAMED and _size(values) <= MAX_VALUE:
             if not (page := streams.page([call.id], len(values))[0]):
                 break

@@ -96,6 +96,10 @@ _WAITING = (
     "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call"
     " WHERE socket = {0} AND reason = 'fair' LIMIT 100000) AS ready), "
 ) + _IS_USED
+_LENGTH = (
+    "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call WHERE queue = {0} AND reason <> 'ended'"
+    " AND reason IN ('debounce', 'limit', 'fair') LIMIT {1}) AS held)"
+)
 _NEVER = 2**62
 
 
@@ -261,6 +265,17 @@ class Partitions(Repository):
         row = HeldCallRow
         where = row.socket.in_(list(sockets)), row.reason.in_([RUNNING, ENDED])
         self.database.change(row.update(due_at=0).where(*where))
+
+    @reading
+    def lengths(self, queues: Collection[str], most: int) -> dict[str, int]:
+        """Return how many calls from each of these queues wait for their first start, up to `most`."""
+        rows = look_up(self.database, _LENGTH, [(queue, most) for queue in queues])
+        return {row[0]: row[1] for row in rows}
+
+    def full_queues(self, most: Mapping[str, int]) -> set[str]:
+        """Return the queues from which at least so many calls wait."""
+        lengths = self.lengths(most, max(most.values()))
+        return {queue for queue, length in lengths.items() if length >= most[queue]}
 
     @reading
     def backlog(self, sockets: Collection[str]) -> dict[str, int]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 
-from flowctl.model.calls.commits import Yielded
+from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
@@ -19,6 +19,9 @@ _COLUMNS = ("call_id", "position", "content_type", "size", "body")
 _LAST = (
     "SELECT call_id, position FROM stream_value WHERE call_id = {0} ORDER BY position DESC LIMIT 1"
 )
+_CHECKSUM_AT = -1
+"""The position of the row with the checksum of the values; its `size` is their number."""
+_CHECKSUM = f"SELECT call_id, size, body FROM stream_value WHERE call_id = {{0}} AND position = {_CHECKSUM_AT}"
 _PAGE, _PAGE_BYTES = 1000, 1 << 20
 """Limits of one read; a larger value is read alone."""
 _DELETED = 2000
@@ -31,10 +34,16 @@ class Streams(Repository):
     """Values of streams."""
 
     @reading
-    def lengths(self, ids: Sequence[CallId]) -> dict[CallId, int]:
-        """Return how many values each of these calls has passed on."""
-        last = {row[0]: row[1] for row in look_up(self.database, _LAST, [(id_,) for id_ in ids])}
-        return {id_: last.get(id_, -1) + 1 for id_ in ids}
+    def passed(self, ids: Sequence[CallId]) -> dict[CallId, Passed]:
+        """Return what each of these calls has passed on."""
+        found = dict.fromkeys(ids, Passed())
+        for call_id, last in (rows := look_up(self.database, _LAST, [(id_,) for id_ in ids])):
+            found[call_id] = Passed(last + 1)
+        for call_id, checked, checksum in look_up(
+            self.database, _CHECKSUM, [row[:1] for row in rows]
+        ):
+            found[call_id] = Passed(found[call_id].count, checked, bytes(checksum))
+        return found
 
     @reading
     def unsent(self, ids: Sequence[CallId]) -> list[Outgoing]:
@@ -55,10 +64,13 @@ class Streams(Repository):
         forget(database, sent)
         for part in batch:
             kept = list(enumerate(part.values, part.start))
-            if not part.record:
-                is_own = StreamValueRow.call_id == part.call_id
+            is_own = StreamValueRow.call_id == part.call_id
+            if part.record:
+                delete(database, StreamValueRow, is_own, StreamValueRow.position == _CHECKSUM_AT)
+            else:
                 delete(database, StreamValueRow, is_own, StreamValueRow.content_type == "")
                 kept = [(kept[-1][0], _UNRECORDED)]
+            rows.append((part.call_id, _CHECKSUM_AT, "", kept[-1][0] + 1, part.checksum))
             rows += [
                 (part.call_id, at, value.content_type, len(value.body), value.body)
                 for at, value in kept
