@@ -209,6 +209,10 @@ class SchemaMismatch(FlowError):
         self.required = required
 
 
+FULL = ("full", "refused")
+"""The reasons of `PublishFailed` for a queue at its limit; that of a broker's policy is not known."""
+
+
 class PublishFailed(FlowError):
     """The broker rejected or could not route some messages; it confirmed the others."""
 
@@ -228,6 +232,11 @@ class PublishFailed(FlowError):
         """The IDs of the confirmed messages."""
         self.reasons = reasons
         """Message id to reason: `full`, `unroutable`, `refused` or `too large`."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether all messages may be accepted once their queues are shorter."""
+        return all(reason in FULL for reason in self.reasons.values())
 
 
 class QueueMismatch(FlowError):

@@ -11,6 +11,7 @@ from itertools import islice
 from flowctl.broker.properties import encode_all, to_properties
 from flowctl.clock import time_left, until_deadline, within
 from flowctl.errors import (
+    FULL,
     BrokerDenied,
     BrokerUnavailable,
     Denied,
@@ -37,7 +38,6 @@ GRACE = 1.0
 _TAGGED_AT_ONCE = 2 * BATCH
 """Messages whose tags are recorded together, while workers run the earlier ones."""
 _NOTE_TIMEOUT = 2.0
-_REFUSED = ("full", "refused")
 _CREATION_PAUSES = Backoff(0.05, 1.2, factor=4.0)
 """Seconds before each further attempt at a queue without a limit that refuses messages."""
 
@@ -104,7 +104,7 @@ def _deliver(
     if _is_refused(reasons) and not socket.spec.queue.max_length:
         # The first attempt was made above.
         for _ in islice(poll(_CREATION_PAUSES, attempts=5, timeout=until_deadline()), 1, None):
-            reasons, left = _republish(control, outgoing, reasons, left, _REFUSED)
+            reasons, left = _republish(control, outgoing, reasons, left, FULL)
             if not _is_refused(reasons):
                 break
     if reasons:
@@ -128,7 +128,7 @@ def _prepare_urgency(control: Control, socket: Socket, made: Sequence[Message]) 
 
 
 def _is_refused(reasons: Mapping[str, str]) -> bool:
-    return any(why in _REFUSED for why in reasons.values())
+    return any(why in FULL for why in reasons.values())
 
 
 def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:

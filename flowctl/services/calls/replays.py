@@ -14,7 +14,7 @@ from itertools import islice
 
 from msgspec import Struct, structs
 
-from flowctl.errors import Refused
+from flowctl.errors import PublishFailed, Refused
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
@@ -42,7 +42,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues
+from flowctl.services.queues import queues, timers
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -509,7 +509,13 @@ def _type_of(control: Control, call: Call, edited: Payload) -> str:
 
 def _send(control: Control, socket: Socket, message: Message) -> None:
     queues.declare(control, queues.socket_specs(socket))
-    control.broker.publish([Outgoing(queue=socket.queue, message=message)])
+    outgoing = [Outgoing(queue=socket.queue, message=message)]
+    try:
+        control.broker.publish(outgoing)
+    except PublishFailed as error:
+        if not error.is_full:
+            raise
+        timers.wait_for_room(control, outgoing)
 
 
 def note(control: Control, action: str, notes: Iterable[tuple[Call, str]]) -> None:

@@ -6,15 +6,22 @@ for all interfaces, workers and the scheduler.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from contextlib import suppress
 from functools import partial
 
 from msgspec import structs
 
 from flowctl.broker.base import Depth, QueueSpec
-from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound, QueueMismatch, Refused
-from flowctl.model.calls.messages import Message
+from flowctl.errors import (
+    BrokerUnavailable,
+    InvalidInput,
+    NotFound,
+    PublishFailed,
+    QueueMismatch,
+    Refused,
+)
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
@@ -28,6 +35,7 @@ from flowctl.services.queues import orphaned_queues, queue_contents, trash
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.orphaned_queues import LEFT
+from flowctl.services.queues.timers import wait_for_room
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
@@ -355,14 +363,28 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
 
 
 def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
-    """Send dead letters to a queue and return how many."""
+    """Send dead letters to a queue and return how many; those that do not fit wait for room."""
     # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
     for _ in poll(Backoff(0.2, 1.0, factor=5.0), attempts=3) if ids else ():
         # Reopen the record first: an outcome of a call recorded as failed would be ignored.
         control.store.traffic.retries.reopen(ids)
-        if count := queue_contents.move(control, dead, target, ids=ids):
+        try:
+            count = queue_contents.move(control, dead, target, ids=ids)
+        except PublishFailed as error:
+            if not error.is_full:
+                raise
+            _delay_letters(control, dead, target, set(ids))
+            return len(ids)
+        if count:
             return count
     return 0
+
+
+def _delay_letters(control: Control, dead: str, target: str, ids: Set[str]) -> None:
+    left = [letter for letter in all_messages(control, dead) if letter.id in ids]
+    wait_for_room(control, [Outgoing(queue=target, message=letter).as_repeat() for letter in left])
+    for letter in left:
+        control.broker.remove(dead, letter.id)
 
 
 def network_of(queue: str) -> str:

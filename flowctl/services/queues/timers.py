@@ -11,9 +11,9 @@ from math import inf
 
 from msgspec import structs
 
-from flowctl.errors import BrokerUnavailable, PublishFailed
+from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
-from flowctl.model.calls.messages import Timer
+from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.services.control import Control
 from flowctl.services.queues import held_calls
 
@@ -25,6 +25,11 @@ FULL_PAUSE = 0.5
 """Seconds between attempts at a full queue."""
 RECHECK = 600.0
 """Seconds after which all cancellations are applied again: a call may fail just as it is cancelled."""
+
+
+def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
+    """Store messages that a full queue has refused as timers, which fire until it accepts them."""
+    control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
 class Dispatcher:
@@ -74,7 +79,7 @@ class Dispatcher:
         reach("timer.published")
         sent = [timer for timer in fired if timer.message.id not in reasons]
         # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or renamed.
-        refused = [timer for timer in fired if reasons.get(timer.message.id) in ("full", "refused")]
+        refused = [timer for timer in fired if reasons.get(timer.message.id) in FULL]
         control.store.timers.record_sent(sent, refused)
         again_at = control.clock.monotonic() + FULL_PAUSE
         self._full |= {timer.queue: again_at for timer in refused}
