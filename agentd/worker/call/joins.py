@@ -37,6 +37,7 @@ from flowctl.model.calls.tickets import ABSENT, Tickets, late_ticket
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Argument, JoinMode
+from flowctl.model.states import CallStatus
 
 
 def is_join(item: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argument]]) -> bool:
@@ -223,6 +224,8 @@ def _collected_arrival(
         message = structs.replace(message, gathers=tickets.entries())
     slot = structs.replace(_slot(item, "", argument), message=message)
     call = waiting_record(route, message, received_at=item.received_at)
+    if collector.has_timeout and message.content_type == ABSENT:
+        call = structs.replace(call, status=CallStatus.JOINED)
     return structs.replace(collected(collector, ticket, slot, call), needs=needed)
 
 

@@ -38,6 +38,9 @@ class Reason(bytes, Enum):
     )
 
 
+_REASONS = frozenset(reason.value for reason in Reason)
+
+
 def reason_of(absence: Value) -> Reason:
     """Return the reason of an absence."""
     return next((reason for reason in Reason if reason == absence.body), Reason.NO_VALUE)
@@ -191,9 +194,7 @@ class Tickets:
         for name, collector in self.collectors.by_name.items():
             if (ticket := self.held.get(name)) is None:
                 continue
-            leading = [
-                n for n, own in enumerate(messages) if name in self.collectors.reach(own.queue)
-            ]
+            leading = [n for n, own in enumerate(messages) if self._carries(own, collector)]
             if not (leading or is_late(ticket)):
                 leading = [len(messages)]
                 messages.append(self.absence(sender, collector, label, reason))
@@ -201,6 +202,17 @@ class Tickets:
             for index, number in enumerate(leading):
                 parts[number].insert(0, branch(ticket, index, len(leading)))
         return list(map(_with_tickets, messages, parts))
+
+    def _carries(self, sent: Outgoing, collector: Collector) -> bool:
+        """Return whether a message gets a part of the ticket for a collector."""
+        reached = self.collectors.reach(sent.queue)
+        if collector.name not in reached:
+            return False
+        is_absence = sent.message.content_type == ABSENT and sent.message.body in _REASONS
+        if not is_absence or sent.queue == collector.queue:
+            return True
+        others = (self.collectors.by_name[name] for name in reached)
+        return not any(own.has_timeout and own.queue == sent.queue for own in others)
 
     def return_surplus(self, sender: Message, label: str = "") -> list[Outgoing]:
         """Return the absences for the tickets that no message of the call needs."""

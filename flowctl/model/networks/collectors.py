@@ -29,6 +29,8 @@ class Collector(Struct, frozen=True, kw_only=True):
     on_failure: OnFailure | None = None
     arguments: frozenset[str] = frozenset()
     """The arguments of a join that have plugs."""
+    has_timeout: bool = False
+    """Whether it is a join that may never be complete; its absences then hold back nothing else."""
 
 
 class Way(Struct, frozen=True):
@@ -163,8 +165,13 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
         arguments = frozenset(argument for _, argument in some)
         if len(arguments) > 1:
             queue = f"{some[0][0].network}.{socket}"
+            socket_id, spec = sockets[socket]
             join = Collector(
-                name=sockets[socket][0], socket=socket, queue=queue, arguments=arguments
+                name=socket_id,
+                socket=socket,
+                queue=queue,
+                arguments=arguments,
+                has_timeout=bool(spec.join.timeout),
             )
             found.append((join, some))
     return found

@@ -246,9 +246,7 @@ def _delete_dependents(
             end_claims(database, CallOwnerRow.call_id.in_(some))
     if "firing" in tables:
         may_return = {
-            outcome.call.id
-            for outcome in winners
-            if outcome.call.status is CallStatus.FAILED or not outcome.call.worker
+            call.id for call in calls if call.status is CallStatus.FAILED or not call.worker
         }
         delete_keys(database, "firing", "call_id", [id_ for id_ in ended if id_ not in may_return])
 

@@ -115,7 +115,7 @@ def _waiting_record(call: Call, values: Sequence[Held], is_used: bool, now: date
     """Return the record of a call whose value has just arrived."""
     if values:
         return structs.replace(call, status=CallStatus.RECEIVED)
-    if is_used:
+    if is_used or call.status is CallStatus.JOINED:
         return structs.replace(call, status=CallStatus.JOINED, finished_at=now)
     return structs.replace(call, status=CallStatus.WAITING)
 

@@ -7,6 +7,7 @@ import yaml
 
 from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, replays
 
 CODE = """
@@ -46,6 +47,8 @@ def start(tmp_path, monkeypatch):
 
 def plug(text):
     """Return the plug for a text such as `price all gather=p.each`."""
+    if isinstance(text, dict):
+        return text
     source, target, *keys = text.split()
     return {"from": f"p.{source}", "to": f"p.{target}", **dict(key.split("=") for key in keys)}
 
@@ -235,3 +238,63 @@ def test_a_cancelled_value_of_a_join_by_a_field_is_omitted(start):
         flow._control.store.traffic.cancels.cancel(left.id)
         flow.resume()
         assert flow.results("p.all") == [[[1, 1]]]
+
+
+TIMED_JOIN = {
+    "each": "each",
+    "fork": "same",
+    "inner": {"task": "each", "stream": True},
+    "price": "price",
+    "pair": {"join": {"timeout": "10m"}},
+    "all": "same",
+}
+
+
+def test_a_join_that_timed_out_does_not_hold_back_its_gather(start):
+    plugs = ["each fork", "fork inner", "inner pair argument=a", "fork pair argument=b delay=1h"]
+    with start(TIMED_JOIN, [*plugs, "pair all gather=p.each on_failure=omit"]) as flow:
+        flow.send("p.each", [[1]])
+        flow.advance("2h")
+        assert flow.results("p.all") == [[]]
+        assert failure_types(flow) == ["join_timeout", "omitted"]
+        assert len(flow.failures()) == 2
+        assert calls.page(flow._control, CallFilter(status=(CallStatus.WAITING,)))[0] == []
+
+
+def test_values_that_timed_out_are_joined_after_their_retry(start, monkeypatch):
+    plugs = ["fork inner", "inner price", "price pair argument=a", "fork pair argument=b"]
+    with start(TIMED_JOIN, plugs) as flow:
+        flow.send("p.fork", [1, 2])
+        flow.advance("2h")
+        assert flow.results("p.pair") == []
+        repair(flow, monkeypatch)
+        assert sorted(flow.results("p.pair")) == [[10, [1, 2]], [20, [1, 2]]]
+        assert waiting(flow) == []
+
+
+def test_an_untracked_gather_gets_its_list_again_in_a_retry(tmp_path, monkeypatch):
+    monkeypatch.delenv("REPAIRED", raising=False)
+    code = CODE + "def total(xs): return price(sum(xs))"
+    processors = {
+        "p": {"source": {"code": CODE}, "sockets": {"each": "each", "all": "same"}},
+        "q": {"source": {"code": code}, "track": "none", "sockets": {"total": "total"}},
+    }
+    plugs = [{"from": "p.each", "to": "q.total", "gather": "p.each"}, "q.total -> p.all"]
+    recipe = {"network": "n", "processors": processors, "plugs": plugs}
+    (tmp_path / "n.yaml").write_text(yaml.safe_dump(recipe))
+    with LocalFlow() as flow:
+        flow.load(tmp_path / "n.yaml")
+        flow.send("p.each", [1, 1])
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == [20]
+
+
+def test_retried_calls_wait_for_room_in_a_full_queue(start, monkeypatch):
+    short = {"from": "p.each", "to": "p.price", "queue": {"max_length": 1}}
+    with start({"each": "each", "price": "price"}, [short]) as flow:
+        flow.send("p.each", [2, 2, 2])
+        flow.advance("1m")
+        repair(flow, monkeypatch)
+        flow.advance("1m")
+        assert flow.results("p.price") == [20, 20, 20]
+        assert failure_types(flow) == []
