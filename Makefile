@@ -12,7 +12,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference chaos faults screens versions clean
+.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference simulate chaos faults screens versions clean
 .PHONY: .quick-servers .oldest-tests .slow-tests
 .DEFAULT_GOAL := help
 
@@ -104,6 +104,9 @@ figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README
 
 reference: $(VENV)/.installed-dev  ## Write the commands, recipe keys and settings into docs/reference
 	$(PY) -m tests.reference
+
+simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally and on daemons (FLOWS=20000 DAEMONS=200 SEED=0)
+	$(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)

@@ -93,12 +93,18 @@ class Function:
         return results
 
     def generator(self, context: Any, arguments: Arguments) -> Iterator[Any]:
-        outputs = values.yielded(self._node, arguments)
+        fails = self._fails(context, arguments)
+        outputs = values.yielded(self._node, arguments, is_broken=fails)
         start = surroundings.now()
-        if self._fails(context, arguments):
-            outputs = outputs[: self._node.fails_after]
-        yield from outputs
-        self._attempt(context, arguments, outputs, start=start)
+        yield from outputs[: self._node.fails_after] if fails else outputs
+        if fails:
+            self._attempt(context, arguments, outputs[: self._node.fails_after], start=start)
+        elif not self._has_diverged(context):  # the worker may stop it at any moment
+            self._attempt(context, arguments, outputs, start=start)
+
+    def _has_diverged(self, context: Any) -> bool:
+        earlier = self._ledger.read() if self._node.diverges else ()
+        return any(attempt.call == context.call_id and attempt.outputs for attempt in earlier)
 
     def listing(self, context: Any, arguments: Arguments) -> Any:
         self._attempt(context, arguments, [])
@@ -154,7 +160,7 @@ class Function:
             batch=batch,
         )
         self._ledger.append(attempt)
-        if self._node.stalls:
+        if self._node.stalls and not self._ledger.repair_mark.exists():
             surroundings.stall()
         if fails:
             raise (StepError if self._node.is_step else DrawnError)(attempt.input)

@@ -51,7 +51,7 @@ class _Shapes:
 
     def whole(self) -> Flow:
         random, flow = self._random, self._flow
-        ends = self._entry()
+        ends = self._entry("data" if self._chance(0.03) else "task")
         for _ in range(random.choice((1, 1, 1, 2))):
             ends = self._any(ends, random.randint(1, DEPTH))
         if any(end.gather or end.on != "result" or end.route for end in ends) or self._chance(0.4):
@@ -77,8 +77,8 @@ class _Shapes:
     def _task(self, ends: Ends, _depth: int = 0) -> Ends:
         return _ends(self._node(ends))
 
-    def _entry(self) -> Ends:
-        node = self._node([])
+    def _entry(self, kind: str = "task") -> Ends:
+        node = self._node([], kind)
         self._entries.append(node.name)
         return _ends(node)
 

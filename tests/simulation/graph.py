@@ -16,7 +16,7 @@ class Node:
 
     name: str
     kind: str = "task"
-    """task, generator, listing, chooser, gate, router, schema, approval, or a type of canvas."""
+    """task, generator, listing, chooser, gate, router, schema, data, approval, or a type of canvas."""
     network: str = HOME
     processor: str = "plain"
     """For functions, one of `recipes.PROCESSORS`."""
@@ -30,6 +30,8 @@ class Node:
     """A table of "", "once" (the first attempt fails) and "broken" (all fail until the repair)."""
     fails_after: int = 0
     """The number of values that a generator yields before it fails."""
+    diverges: bool = False
+    """Whether a stream yields other values while it is broken."""
     padding: int = 0
     """Characters that are added to each output."""
     lap: str = ""
@@ -46,6 +48,11 @@ class Node:
     @property
     def is_stream(self) -> bool:
         return bool(self.keys.get("stream"))
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether a schema refuses the values of the partition `p1`."""
+        return self.kind == "schema" or "arguments" in self.keys
 
     @property
     def join(self) -> dict[str, Any]:
@@ -124,4 +131,4 @@ class Flow:
     @property
     def scheduled(self) -> Node | None:
         """The socket with a schedule."""
-        return next((n for n in self.nodes.values() if {"every", "cron"} & n.keys.keys()), None)
+        return next((n for n in self.nodes.values() if "overlap" in n.keys), None)

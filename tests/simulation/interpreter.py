@@ -59,6 +59,8 @@ class Expected:
     """The runs in which a gather omitted a value."""
     has_losses: bool = False
     """Whether a call has failed or was cancelled."""
+    keeps_absences: bool = False
+    """Whether a join that has timed out may still know which branches have ended, for a retry."""
     must_wait: set[str] = field(default_factory=set)
     may_wait: set[str] = field(default_factory=set)
     """Sockets with a gather or join that has not ended, also one that holds no value."""
@@ -186,17 +188,18 @@ class Interpreter:
         if self._calls > MOST_CALLS:
             raise Unspecified("too many calls")
         node, arguments = call.node, call.arguments
-        if node.steps:
+        if node.is_checked and values.field_of(arguments["x"], "part") == "p1":
+            self._fail(call, "schema", is_final=True)
+        elif node.steps:
             self._call_canvas(call)
         elif node.kind == "approval":
             self._call_approval(call)
         elif node.kind == "generator":
             self._call_generator(call)
         elif node.kind == "schema":
-            if values.field_of(arguments["x"], "part") == "p1":
-                self._fail(call, "schema", is_final=True)
-            else:
-                self._send(call, "result", arguments["x"])
+            self._send(call, "result", arguments["x"])
+        elif node.kind == "data":
+            self._send(call, "result", values.first_value(values.DATA))
         elif not self._succeeds(node, arguments):
             self._fail(call, "DrawnError")
         elif node.kind in ("gate", "router"):
@@ -217,8 +220,11 @@ class Interpreter:
 
     def _call_generator(self, call: Call) -> None:
         node = call.node
-        outputs = values.yielded(node, call.arguments)
+        if call.passed and node.diverges:
+            self._fail(call, "diverged", is_final=True)
+            return
         succeeds = self._succeeds(node, call.arguments)
+        outputs = values.yielded(node, call.arguments, is_broken=not succeeds)
         if succeeds or node.is_stream:
             for plug in self._flow.plugs:
                 if plug.gather == node.name:
@@ -397,11 +403,10 @@ class Interpreter:
     def _decide_join(self, join: Collector) -> None:
         if join.scope is None:
             self._pair_by_arrival(join)
-        elif join.has("skip"):
-            join.state = "ended"
         elif not join.has("wait") and not self._is_held_back(join):
             join.state = "ended"
-            calls, incomplete = pair(join.node, join.scope, join.arrived)
+            arrived = {} if join.has("skip") else join.arrived
+            calls, incomplete = pair(join.node, join.scope, arrived)
             for messages in calls:
                 self._admit(_call_of(join.node, messages))
             for message in incomplete:
@@ -448,6 +453,7 @@ class Interpreter:
         join.arrived.clear()
         if join.scope:
             join.state = "ended"
+            self._expected.keeps_absences = True
         for message in messages:
             call = _call_of(join.node, {"x": message})
             if is_cancelled:

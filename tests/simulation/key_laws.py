@@ -174,6 +174,10 @@ class KeyLaws:
         if not (node := self._flow.scheduled):
             return
         runs = list(dict.fromkeys(attempt.run for attempt in self._of(node.name)))
+        if node.keys.get("paused") and runs:
+            yield Violation("run of a paused schedule", node.name)
+        if node.keys.get("paused"):
+            return
         if node.keys["overlap"] == "allow":
             if self._is_local and not int(SCHEDULE_PERIODS) <= len(runs) <= SCHEDULE_PERIODS + 1:
                 yield Violation("number of scheduled runs", str(len(runs)))

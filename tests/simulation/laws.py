@@ -125,7 +125,7 @@ def _waiting(expected: Expected, observed: Observed) -> Iterator[Violation]:
         yield Violation("wait at rest", ", ".join(sorted(left)))
     if hidden := expected.must_wait - observed.joins:
         yield Violation("wait is not listed", ", ".join(sorted(hidden)))
-    allowed = {"slot"} if expected.may_wait else set()
+    allowed = {"slot"} if expected.may_wait or expected.keeps_absences else set()
     if expected.may_wait or expected.has_losses:
         allowed |= set(observed.rows) - set(WAITING_WORK)
     if rows := {name: count for name, count in observed.rows.items() if name not in allowed}:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any
 
+from tests.simulation import values
 from tests.simulation.graph import HOME, INNER, Flow, Node, Plug
 
 MEDIUM, LARGE = 100_000, 1_500_000
@@ -21,6 +22,8 @@ def add_options(flow: Flow, random: Random) -> None:
     for add, share in (
         (options.failures, 0.5),
         (options.retries, 0.3),
+        (options.divergence, 0.3),
+        (options.schemas, 0.05),
         (options.alarms, 0.3),
         (options.limits, 0.3),
         (options.debounces, 0.15),
@@ -85,6 +88,15 @@ class _Options:
             node.keys["retry"] = retry
             node.failures = node.failures or self._failure_table("once")
             node.fails_after = self._random.randint(0, 2)
+
+    def divergence(self) -> None:
+        for node in self._nodes("generator", share=0.7):
+            node.diverges = node.is_stream and "broken" in node.failures
+
+    def schemas(self) -> None:
+        for node in self._nodes("task", share=0.3):
+            if self._is_simple(node) and not node.is_step and "retry" not in node.keys:
+                node.keys["arguments"] = {"x": {"schema": values.SCHEMA}}
 
     def alarms(self) -> None:
         flow = self._flow
@@ -199,6 +211,8 @@ class _Options:
             entry = flow.nodes[send.target]
             if can_expire(entry) and not send.is_delayed and self._chance(0.4):
                 send.expires = True
+                if "batch" in entry.keys and self._chance(0.5):
+                    entry.keys["batch"] = {"size": 4, "wait": "linger"}
                 if not {"limit", "fair"} & entry.keys.keys() and self._chance(0.3):
                     entry.keys["queue"] = {"ttl": "life"}
 
@@ -206,6 +220,8 @@ class _Options:
         for send in self._flow.sends:
             entry = self._flow.nodes[send.target]
             send.form = self._random.choice(("plain", "named", "typed", "optional", "twice"))
+            if entry.kind == "data":
+                send.form = "plain"
             if send.form == "optional" and {"batch", "debounce"} & entry.keys.keys():
                 send.form = "named"
             if send.form == "twice" and (send.expires or "queue" in entry.keys):
@@ -224,6 +240,8 @@ class _Options:
             times = self._random.choice(({"every": "period"}, {"cron": "times", "timezone": "UTC"}))
             overlap = self._random.choice(("allow", "skip", "queue-one"))
             entry.keys |= {**times, "overlap": overlap}
+            if self._chance(0.2):
+                entry.keys["paused"] = True
 
     def tags(self) -> None:
         for node in self._nodes("task", "generator"):
@@ -239,7 +257,6 @@ class _Options:
                 bool({"debounce", "overlap"} & node.keys.keys() or node.cancels)
                 or node.name in is_keyed
                 or bool(self._flow.leaving(node.name, "error"))
-                or any(self._flow.nodes[p.target].cancels for p in self._flow.leaving(node.name))
             )
             is_unfit = "batch" in node.keys if name == "typed" else False
             if name in ("errors", "none"):

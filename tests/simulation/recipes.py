@@ -20,6 +20,7 @@ SIMULATED: Durations = {
     "backoff": 15,
     "life": 20,
     "delay": 30,
+    "linger": 40,
     "cancel": 600,
     "decision": 900,
     "quiet": 6 * 3600,
@@ -34,6 +35,7 @@ REAL: Durations = {
     "backoff": 0.2,
     "life": 3,
     "delay": 0.5,
+    "linger": 7,
     "cancel": 3600,
     "decision": 10,
     "quiet": 1,
@@ -44,13 +46,16 @@ PROCESSORS: dict[str, Document] = {
     "plain": {},
     "wide": {"concurrency": 3, "calls_per_executor": 3},
     "typed": {"typed": True},
-    "rated": {"rate": {"calls": 20, "per": "1s", "scope": "processor"}, "retry": 0},
+    "rated": {
+        "rate": {"calls": 20, "per": "1s", "scope": "processor"},
+        "retry": {"max": 1, "backoff": "1s", "cap": "1s", "on": ["KeyError"]},
+        "timeout": "1h",
+    },
     "errors": {"track": "errors"},
     "none": {"track": "none"},
 }
-_TYPES = ("gate", "router", "approval", "schema")
+_TYPES = ("gate", "router", "approval", "schema", "data")
 _DURATION_KEYS = ("wait", "max", "per", "backoff", "cap", "timeout", "ttl", "duration", "every")
-_SCHEMA = {"not": {"type": "object", "required": ["part"], "properties": {"part": {"const": "p1"}}}}
 _HEADER = f"""\
 import sys
 if {str(Path(__file__).parents[2])!r} not in sys.path:
@@ -109,7 +114,7 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
         for node in flow.nodes.values():
             own = recipe(flow, node.network)
             _add_socket(own["processors"], flow, node, layout)
-            if not node.steps and node.kind not in ("approval", "schema"):
+            if not node.steps and node.kind not in ("approval", "schema", "data"):
                 code[own["network"], layout.processor(flow, node)] += _code(flow, node, layout)
             if node.network == INNER:
                 used = {"network": own["network"]}
@@ -153,7 +158,9 @@ def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) ->
     if node.kind == "router":
         keys["routes"] = {route: f"{name}_{route}" for route in "ab"}
     if node.kind == "schema":
-        keys["schema"] = _SCHEMA
+        keys["schema"] = values.SCHEMA
+    if node.kind == "data":
+        keys["json"] = values.first_value(values.DATA)
     if node.kind == "gate":
         keys["task"] = name
     if "cron" in keys:

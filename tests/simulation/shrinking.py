@@ -18,7 +18,7 @@ from tests.simulation.recipes import SIMULATED, Layout, documents
 
 Edit = Callable[[Flow], object]
 MOST_RUNS = 150
-_BEHAVIOUR = ("failures", "padding", "stalls", "cancels", "processor", "fails_after")
+_BEHAVIOUR = ("failures", "padding", "stalls", "cancels", "processor", "fails_after", "diverges")
 _PLAIN = Node("")
 
 
@@ -152,6 +152,7 @@ def _remove_key(name: str, key: str, flow: Flow) -> None:
     if key in ("every", "cron"):
         del keys["overlap"]
         keys.pop("timezone", None)
+        keys.pop("paused", None)
 
 
 def _fix_table(name: str, choice: Any, flow: Flow) -> None:
@@ -188,6 +189,7 @@ def _is_node_well_formed(flow: Flow, node: Node) -> bool:
         node.parameters == ("x",)
         or (set(arguments) == set(node.parameters) and len(arguments) > 1),
         "wait" not in node.keys or len(arguments) == len(node.parameters),
+        not node.diverges or (node.is_stream and "broken" in node.failures),
         "once" not in node.failures or "retry" in node.keys,
         "ignore" not in node.table or "timeout" in node.keys,
         node.cancels != "waiting" or node.join == {"by": "key"},

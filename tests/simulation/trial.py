@@ -113,11 +113,22 @@ class Trial:
             for approval in approvals.pending(self._control):
                 has_acted |= bool(self._name(approval.socket)) and self._decide(approval)
         if any(node.cancels == "delayed" for node in nodes.values()):
-            for call in self._calls(CallStatus.QUEUED):
-                if nodes[self._name(call.socket)].cancels == "delayed":
-                    cancellations.request(self._control, call.id)
-                    has_acted = True
+            for call_id in self._delayed_to_cancel():
+                cancellations.request(self._control, call_id)
+                has_acted = True
         return has_acted
+
+    def _delayed_to_cancel(self) -> list[str]:
+        """Return IDs as `flowctl queue peek` shows them: not every delayed call has a record."""
+        store = self._control.store
+        targets = {plug.queue: self._name(plug.spec.target) for plug in store.flows.plugs()}
+        return [
+            message.id
+            for queue, name in targets.items()
+            if name and self.flow.nodes[name].cancels == "delayed"
+            for page in store.timers.pages(queue, _ALL)
+            for message in page
+        ]
 
     def _decide(self, approval: Approval) -> bool:
         node = self.flow.nodes[self._name(approval.socket)]

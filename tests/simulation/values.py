@@ -14,6 +14,9 @@ from typing import Any
 from tests.simulation.graph import Node
 
 Arguments = dict[str, Any]
+DATA = 4
+"""The number of the value that a socket of the type `data` sends."""
+SCHEMA = {"not": {"type": "object", "required": ["part"], "properties": {"part": {"const": "p1"}}}}
 _LONGEST_NAME = 150
 _WITHOUT_INPUT = ("incomplete", "StepError")
 """Failures for which the manual does not say which input their description has."""
@@ -99,9 +102,12 @@ def result(node: Node, arguments: Arguments, index: int | None = None) -> dict[s
     return _value(name, number, key, laps, node.padding)
 
 
-def yielded(node: Node, arguments: Arguments) -> list[dict[str, Any]]:
+def yielded(node: Node, arguments: Arguments, *, is_broken: bool = False) -> list[dict[str, Any]]:
     """Return the values of a generator, or of a function that returns a list."""
-    return [result(node, arguments, index) for index in range(choose(node.table, arguments))]
+    found = [result(node, arguments, index) for index in range(choose(node.table, arguments))]
+    if is_broken and node.diverges:
+        return [value | {"name": f"{value['name']}?"} for value in found]
+    return found
 
 
 def passes(node: Node, value: Any) -> bool:

@@ -1,0 +1,16 @@
+"""The first seeds of `make simulate`: about a minute."""
+
+import pytest
+
+from tests.simulation import local, report
+from tests.simulation.grammar import draw
+
+SEEDS_PER_TEST = 25
+
+
+@pytest.mark.parametrize("first", range(0, 250, SEEDS_PER_TEST))
+def test_generated_flows_keep_the_laws(first):
+    outcomes = [local.simulate(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
+    failed = [report.failure_text(outcome) for outcome in outcomes if outcome.violations]
+    assert not failed, "\n\n".join(failed)
+    assert sum(bool(outcome.refusal) for outcome in outcomes) < SEEDS_PER_TEST / 3

@@ -1,0 +1,71 @@
+"""The grammar draws every recipe key that affects messages."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from flowctl.recipe.syntax.kinds import Forms, ListOf, MapOf, RecordKind
+from flowctl.recipe.syntax.schema import RECIPE
+from tests.simulation.grammar import draw
+from tests.simulation.recipes import SIMULATED, Layout, documents
+
+FLOWS = 400
+
+NOT_DRAWN = {
+    "does not affect messages": """
+        version description variables pages processors.description processors.group processors.library
+        processors.sockets.pure processors.sockets.link""",
+    "selects the code or its environment": """
+        source env env_file run_as processors.env processors.env_file processors.run_as
+        processors.requirements processors.python processors.container""",
+    "selects where workers run, and how many": """
+        strategy agents nodes deployments processors.labels processors.host processors.resources
+        processors.scale processors.idle_after processors.enabled processors.canary""",
+    "makes a function fail, as the drawn failures do": "processors.memory",
+    "is another name or form of a drawn key": """
+        processors.open_sockets processors.sockets.csv processors.sockets.url""",
+    "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
+    "acts only after an outage of the scheduler": "processors.sockets.catchup",
+    "can only have its default in a limit": "processors.sockets.limit.rate.scope",
+}
+"""Keys without a rule in the grammar, by the reason; the keys below them are included."""
+
+
+def keys(kind, path="") -> Iterator[str]:
+    match kind:
+        case RecordKind():
+            for key in kind.keys:
+                yield f"{path}{key.name}"
+                yield from keys(key.kind, f"{path}{key.name}.")
+        case ListOf():
+            yield from keys(kind.item, path)
+        case MapOf():
+            yield from keys(kind.value, path)
+        case Forms():
+            yield from keys(kind.long, path)
+
+
+def used_keys(kind, value, path="") -> Iterator[str]:
+    match kind, value:
+        case RecordKind(), dict():
+            for key in kind.keys:
+                if key.name in value:
+                    yield f"{path}{key.name}"
+                    yield from used_keys(key.kind, value[key.name], f"{path}{key.name}.")
+        case ListOf(), list():
+            for item in value:
+                yield from used_keys(kind.item, item, path)
+        case MapOf(), dict():
+            for item in value.values():
+                yield from used_keys(kind.value, item, path)
+        case Forms(), _:
+            yield from used_keys(kind.long, value, path)
+
+
+def test_each_recipe_key_is_drawn_or_has_a_reason():
+    layout = Layout(Path(), SIMULATED)
+    recipes = [own for seed in range(FLOWS) for own in documents([draw(seed)], layout).values()]
+    drawn = {key for recipe in recipes for key in used_keys(RECIPE, recipe)}
+    exempt = {key for names in NOT_DRAWN.values() for key in names.split()}
+    known = set(keys(RECIPE))
+    below = {key for key in known if any(key.startswith(f"{name}.") for name in exempt)}
+    assert known - below - drawn == exempt
