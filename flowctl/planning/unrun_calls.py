@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
-from msgspec import Struct, json, structs
+from msgspec import Raw, Struct, json, structs
 
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation, after_failure
-from flowctl.model.calls.inputs import StoredInput, keep
+from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, as_json, keep
 from flowctl.model.calls.joining import (
     JOIN_TIMEOUT,
     Arrival,
@@ -51,6 +51,10 @@ class Destination(Struct, frozen=True, kw_only=True):
     track: Track = Track.ALL
     error_plugs: Sequence[Plug] = ()
     collectors: Collectors = NO_COLLECTORS
+    is_gather: bool = False
+    """Whether the queue is that of a plug with `gather`."""
+    waits: Sequence[str] = ()
+    """With `wait: all`, the plugs into the socket, in the order of its input."""
 
 
 class UnrunCall(Struct, frozen=True, kw_only=True):
@@ -93,13 +97,14 @@ def outcome(
     message, destination = unrun.message, unrun.destination
     tickets = _tickets(unrun, joined)
     is_absence = message.content_type == ABSENT and not joined
+    given = _joined_input(destination, joined) if joined else message
     failure = failure_document(
-        SKIPPED if is_absence else unrun.failure, message, destination.socket, ""
+        SKIPPED if is_absence else unrun.failure, message, destination.socket, "", given
     )
     has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT)
     status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
     call = structs.replace(_call(destination, message, status), failure=failure, finished_at=at)
-    after = _aftermath(unrun, tickets, call, is_absence=is_absence)
+    after = _aftermath(unrun, tickets, call, given, is_absence=is_absence)
     call = structs.replace(call, outputs=after.outputs)
     # Nothing may consume the queue, and an absence would expire in it, too.
     arrivals = (_arrival(destination, sent) for sent in after.outgoing)
@@ -114,17 +119,30 @@ def outcome(
         network=call.network, run_id=call.run_id,
     )  # fmt: skip
     is_gathered = any(own.queue == destination.queue for own in tickets.awaiting())
-    has_input = message.content_type and not (
-        is_absence or joined or is_gathered or message.argument
-    )
+    is_whole = message.content_type and not (is_absence or is_gathered or message.argument)
     return Finished(
         call=call,
         outgoing=tuple(sent),
         sent=tuple(after.records),
         events=(event,) if status is CallStatus.FAILED else (),
-        given=keep(message) if has_input else StoredInput(),
+        given=keep(given) if joined or is_whole else StoredInput(),
         pointer=message.canvas,
     ), arrival
+
+
+def _joined_input(destination: Destination, joined: Sequence[Slot]) -> Value:
+    """Return the input that the function would have received from a complete join or gather."""
+    values = [
+        (slot.argument, Raw(as_json(slot.message)))
+        for slot in joined
+        if slot.message.content_type != ABSENT
+    ]
+    if destination.is_gather:
+        return Value(json.encode([value for _, value in values]))
+    named = dict(values)
+    if destination.waits:
+        return Value(json.encode([named[plug] for plug in destination.waits if plug in named]))
+    return Value(json.encode(named), ARGUMENTS)
 
 
 def _tickets(unrun: UnrunCall, joined: Sequence[Slot]) -> Tickets:
@@ -138,7 +156,9 @@ def _tickets(unrun: UnrunCall, joined: Sequence[Slot]) -> Tickets:
     return tickets.without(it.name for it in tickets.awaiting() if it.queue == destination.queue)
 
 
-def _aftermath(unrun: UnrunCall, tickets: Tickets, call: Call, *, is_absence: bool) -> Aftermath:
+def _aftermath(
+    unrun: UnrunCall, tickets: Tickets, call: Call, given: Value, *, is_absence: bool
+) -> Aftermath:
     """Return what follows from the end of a call. Unless a user has cancelled it, its message may return."""
     message = unrun.message
     if is_absence and unrun.failure.type == BY_USER.type:  # with its run
@@ -151,7 +171,7 @@ def _aftermath(unrun: UnrunCall, tickets: Tickets, call: Call, *, is_absence: bo
     if unrun.failure.type == BY_USER.type:
         return after_cancellation(tickets, message, call)
     is_reported = call.status is CallStatus.FAILED and not message.canvas
-    reports = _reports(unrun.destination, message, call, tickets.scatters) if is_reported else []
+    reports = _reports(unrun, call, given, tickets.scatters) if is_reported else []
     return after_failure(tickets, message, call, reports)
 
 
@@ -186,17 +206,17 @@ def _dead_letter(destination: Destination, message: Message, failure: Failure) -
 
 
 def _reports(
-    destination: Destination, message: Message, call: Call, scatters: tuple[Gather, ...]
+    unrun: UnrunCall, call: Call, given: Value, scatters: tuple[Gather, ...]
 ) -> list[Outgoing]:
-    at = call.finished_at
+    message, at = unrun.message, call.finished_at
     assert at is not None
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
     assert call.failure is not None
     number = int(at.timestamp() * 1e6)
-    report = Value(json.encode(with_whole_input(call.failure, message) or call.failure))
+    report = Value(json.encode(with_whole_input(call.failure, given) or call.failure))
     return [
         over_plug(plug, child_message(plug, message, number, report, scatters), at)
-        for plug in destination.error_plugs
+        for plug in unrun.destination.error_plugs
     ]
 
 

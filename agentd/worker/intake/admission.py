@@ -108,7 +108,8 @@ def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
     """Store a value for a join, or refuse it if it does not fit the task."""
     if not is_join(call, admission.arguments):
         return None
-    if refuse_expired(call, admission):
+    # A held or retried call has completed its join, and expires later with all its values.
+    if call.place is None and call.message.attempt == 1 and refuse_expired(call, admission):
         return EXPIRED
     try:
         return arrival(call, admission.arguments(call))

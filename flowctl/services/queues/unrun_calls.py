@@ -198,6 +198,7 @@ class _Destinations:
         name = inbound.spec.target if inbound else self._named_socket(queue)
         outbound = [plug for plug in self.plugs if plug.spec.source == name]
         outbound_links = [plug for plug in self._links if plug.spec.source == name]
+        socket = self.sockets.get(name)
         return Destination(
             queue=queue,
             network=self._network,
@@ -207,6 +208,8 @@ class _Destinations:
                 plug for plug in (*outbound, *outbound_links) if plug.spec.kind is PlugKind.ERROR
             ],
             collectors=self._collectors,
+            is_gather=bool(inbound and inbound.spec.gather),
+            waits=required_inputs(socket, self.plugs) if socket and socket.spec.wait_all else (),
         )
 
     def _named_socket(self, queue: str) -> str:

@@ -201,3 +201,11 @@ def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(
     assert outcome.failure is not None
     assert outcome.failure.message == "its schedule was removed before it started"
     assert executors.started == ["retried", "later", "manual"]
+
+
+def test_an_expired_retry_fetches_the_other_values_of_its_join(admission: Admission) -> None:
+    first, retry = (new(f"c{n}", "left", attempt=n, expires=NOW) for n in (1, 2))
+    first.has_expired = retry.has_expired = True
+    decisions = admission.admit([first, retry], 0.0)
+    assert [call for call, _ in decisions.refused] == [first]
+    assert [call for call, _ in decisions.arrivals] == [retry]
