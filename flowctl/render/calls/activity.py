@@ -7,15 +7,15 @@ from collections.abc import Iterator, Sequence
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.values import MAX_LISTED_INPUT, Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import body_text, failure_text
+from flowctl.render.calls.call_tables import body_text, failure_text, is_text
 from flowctl.render.calls.failures import traceback_lines
-from flowctl.text.formatting import clock_time, duration, one_line, plural, printable
+from flowctl.text.formatting import clock_time, duration, one_line, plural, printable, size
 
 _SIGNS = {
     CallStatus.FINISHED: ("✓", Tone.GOOD),
@@ -29,6 +29,8 @@ _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
 _BEFORE = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES, _INPUT_LINES = 4_000, 200
 """Limits of an input in the panel; the page of its call has all of it."""
+_LEAST_CUT = MAX_LISTED_INPUT * 3 // 4
+"""Bytes from which a listed input may be only the beginning; they are recorded as base64."""
 
 
 def call_lines(activity: Activity, width: int) -> list[Line]:
@@ -55,7 +57,11 @@ def _preview(given: Value, width: int) -> str:
     'id=4711 item=tea to={zip=1}'
     >>> _preview(Value(b'{"id": 4711, "item": "tea", "count": 2}'), 18)
     'id=4711 tea 2'
+    >>> _preview(Value(bytes(MAX_LISTED_INPUT), "image/png"), 40)
+    '<at least 48 KiB of image/png>'
     """
+    if len(given.body) >= _LEAST_CUT and not is_text(given):
+        return f"<at least {size(_LEAST_CUT)} of {printable(given.content_type)}>"
     text = body_text(given, 4 * max(10, width))
     if not text.startswith('{"'):
         return text

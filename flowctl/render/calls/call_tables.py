@@ -218,11 +218,16 @@ def call_end(call: Call) -> datetime | None:
     return call.finished_at or call.started_at
 
 
+def is_text(value: Value) -> bool:
+    """Return whether a body is JSON or text, by its content type."""
+    return value.content_type in _JSON or value.content_type.startswith("text/")
+
+
 def body_text(value: Value, limit: int = _PREVIEW) -> str:
     """Return the beginning of a body as one line of text."""
     value = with_descriptions(value)
     body, content_type = value.body, value.content_type
-    if content_type not in _JSON and not content_type.startswith("text/"):
+    if not is_text(value):
         return f"<{size(len(body))} of {content_type}>"
     return printable(one_line(body[: limit * 4].decode(errors="replace"), limit))
 

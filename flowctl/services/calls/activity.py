@@ -38,7 +38,7 @@ def latest(control: Control, subject: Subject, before: Activity | None = None) -
     """Return the latest calls with their inputs; those in `before` are not read again."""
     calls, known = _newest(control, subject, CALLS), before.inputs if before else {}
     inputs = {str(call.id): known[call.id] for call in calls if call.id in known}
-    inputs |= _inputs(control, [call for call in calls if call.id not in known])
+    inputs |= _inputs(control, [call for call in calls if call.id not in known], cut=True)
     workers = [
         worker
         for name in subject.processors
@@ -73,9 +73,11 @@ def _newest(
     return [call for call in calls if subject.plug in ("", call.plug)][:limit]
 
 
-def _inputs(control: Control, calls: Sequence[Call]) -> dict[str, Value | None]:
+def _inputs(
+    control: Control, calls: Sequence[Call], *, cut: bool = False
+) -> dict[str, Value | None]:
     """Return the inputs of those calls that have ended; only then are they recorded."""
     ids = [str(call.id) for call in calls if call.status in TERMINAL]
     with suppress(StateDenied):  # an account may not be allowed to read payloads
-        return control.store.traffic.calls.inputs(ids, cut=True) if ids else {}
+        return control.store.traffic.calls.inputs(ids, cut=cut) if ids else {}
     return dict.fromkeys(ids)
