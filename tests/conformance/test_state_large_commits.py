@@ -129,3 +129,20 @@ def test_large_commit_works_without_lz4(store: Store, monkeypatch: pytest.Monkey
         assert store.traffic.recorder.commit(
             [finished_commit(f"c{number}", result=b"1" * MANY_BYTES)]
         ).won
+
+
+def test_large_inputs_are_read_in_batches_or_cut(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.state.calls.calls._INPUT_BYTES", 200_000)
+    bodies = [b"1" * 1000, b"2" * 100_000, b"\xff" * 100_000, b"4" * 1000]
+    batch = alike(len(bodies))
+    for finished, body in zip(batch, bodies, strict=True):
+        finished.given = keep(Value(body))
+    store.traffic.recorder.commit(batch)
+    ids, calls = [finished.call.id for finished in batch], store.traffic.calls
+    whole, cut = calls.inputs(ids), calls.inputs(ids, cut=True)
+    assert [whole[id_] for id_ in ids] == list(map(Value, bodies))
+    starts = [bodies[0], bodies[1][: 64 << 10], bodies[2][: 48 << 10], bodies[3]]
+    assert [cut[id_] for id_ in ids] == list(map(Value, starts))
+    assert calls.input_batches([*ids, "unknown"]) == [slice(0, 3), slice(3, 5)]

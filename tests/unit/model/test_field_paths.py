@@ -8,15 +8,21 @@ import pytest
 
 from flowctl.model.calls.field_paths import (
     MAX_TEXT,
+    StoredField,
     canonical,
     find,
     parse,
     path_text,
+    read_field,
     text_at,
+    unread,
     walk,
+    with_fields,
 )
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
+from flowctl.model.networks.flow import Argument
+from flowctl.portable.references import ids_in
 
 ORDER = Value(
     b' {"run": "r", "order": {"id": 7, "note": null}, "items": [{"sku": "a"}, {"sku": "b"}],'
@@ -100,3 +106,76 @@ def test_a_path_does_not_enter_a_reference(reference: str) -> None:
     inner = f'{{"id": 7, "$flowctl": {reference}}}'
     assert find("id", Value(inner.encode())) is None
     assert find("order.id", Value(f'{{"order": {inner}}}'.encode())) is None
+
+
+PARAMETERS = (
+    Argument(name="order", position=0, kind="POSITIONAL_OR_KEYWORD"),
+    Argument(name="force", position=1, kind="POSITIONAL_OR_KEYWORD", has_default=True),
+)
+STORED = "a" * 32
+
+
+def reference(kind: str, **facts: object) -> dict[str, object]:
+    return {"$flowctl": STORED, "type": kind, "size": 2_000_000, **facts}
+
+
+def encoded(value: object, content_type: str = "application/json") -> Value:
+    return Value(json.dumps(value).encode(), content_type)
+
+
+@pytest.mark.parametrize("path", ["id", "order.id"])
+def test_a_field_does_not_depend_on_how_the_arguments_were_sent(path: str) -> None:
+    sends = [
+        encoded({"id": 7}),
+        encoded({"order": {"id": 7}}, ARGUMENTS),
+        encoded({"force": {"id": 8}, "order": {"id": 7}}, ARGUMENTS),
+    ]
+    assert [find(path, value, parameters=PARAMETERS) for value in sends] == [7, 7, 7]
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "steps"),
+    [
+        ("a.b", reference("dict"), ("a", "b")),
+        ("rows[-1].id", {"rows": reference("list")}, ("-1", "id")),
+        ("[1]", reference("list", items=[10, 20]), ("11",)),
+        ("[-1]", reference("list", items=[10, 20]), ("19",)),
+        ("text", {"text": reference("str")}, ()),
+    ],
+)
+@pytest.mark.parametrize("field", [0, False, 'a "\\1" é', None])
+def test_a_stored_field_is_read_once_and_then_found(
+    path: str, value: object, steps: tuple[str, ...], field: str | int | None
+) -> None:
+    before = encoded(value)
+    assert (find(path, before), unread(path, before)) == (None, [StoredField(STORED, steps)])
+    after = Value(with_fields(before.body, {StoredField(STORED, steps): field}))
+    assert (find(path, after), unread(path, after), ids_in(after.body)) == (field, [], [STORED])
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("id", {"id": 7, "rows": reference("list")}),
+        ("id", reference("list")),
+        ("id", reference("bytes")),
+        (".", reference("dict")),
+        ("[10]", reference("list", items=[10, 20])),
+    ],
+)
+def test_a_stored_value_that_cannot_have_the_field_is_not_read(path: str, value: object) -> None:
+    assert unread(path, encoded(value)) == []
+
+
+def test_arguments_that_are_stored_together_have_their_fields() -> None:
+    fields = unread("id", encoded(reference("dict"), ARGUMENTS), parameters=PARAMETERS)
+    assert StoredField(STORED, ("order", "id")) in fields
+
+
+def test_a_field_of_stored_content_is_compared_like_any_other() -> None:
+    value = encoded({"long": "x" * 5000, "inner": reference("dict")})
+    long = read_field(value.body, ("long",))
+    assert isinstance(long, str)
+    assert (canonical(long), len(long) <= MAX_TEXT) == (text_at("long", value), True)
+    assert read_field(value.body, ("inner", "id")) == StoredField(STORED, ("id",))
+    assert read_field(b'{"id": ', ("id",)) is None

@@ -12,7 +12,9 @@ from msgspec import structs
 from flowctl.errors import TimedOut
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing, Payload
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services import waiting
@@ -182,3 +184,15 @@ def test_dead_letters_without_records_are_selected_retried_and_removed(control: 
     assert (replays.retry(control, [first])[0].id, replays.remove(control, [second])) == ("a1", 1)
     assert [letter.id for letter in queues.peek(control, "shop.store.save")] == ["a1"]
     assert [letter.id for letter in queues.peek(control, dead)] == ["kept"]
+
+
+def test_a_failure_without_its_input_does_not_stop_the_retry_of_others(control: Control) -> None:
+    kept, lost = (failed_commit(name, socket="store.save") for name in ("a1", "b1"))
+    kept.given = keep(Value(b"1" * 100_000))
+    control.store.traffic.recorder.commit([kept, lost])
+    chosen, notes = replays.retriable(control, replays.failures(control, Choice()))
+    assert notes == [
+        "1 call without a recorded input skipped: flowctl errors retry b1 --input JSON"
+    ]
+    replays.retry(control, chosen)
+    assert [len(sent.body) for sent in queues.peek(control, "shop.store.save")] == [100_000]

@@ -183,3 +183,10 @@ def test_track_controls_what_is_recorded(
 ) -> None:
     done = route_outcome(route(track=track), message(), outcome(failure=failure), NOW, 0.5)
     assert done.record is record
+
+
+def test_an_input_that_no_report_can_hold_stays_as_a_dead_letter() -> None:
+    sent = message(body=b'"%b"' % (b"x" * (MAX_SENT - 10)))
+    report, letter = reject(route(ALARM), sent, BOOM, NOW).outgoing
+    assert msgspec.json.decode(report.message.body)["input"] is None
+    assert (letter.queue, len(letter.message.body)) == ("shop.parse.rows.dead", len(sent.body))

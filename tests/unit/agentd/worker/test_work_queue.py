@@ -5,6 +5,7 @@ from __future__ import annotations
 from agentd.worker.commit.batches import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.clock import SystemClock
+from flowctl.model.calls.inputs import StoredInput
 from tests.flows import item, route
 from tests.stores import finished_commit, outgoing
 
@@ -62,3 +63,11 @@ def test_a_closed_queue_returns_all_remaining_work_in_batches() -> None:
     queue.add_sent([sent])
     assert queue.take() == Round([], [], [sent])
     assert queue.take() is None
+
+
+def test_outcomes_with_large_inputs_are_committed_in_smaller_batches() -> None:
+    queue, large = new_queue(), Commit(item(route()), finished_commit("c1"))
+    large.finished.given = StoredInput("x" * (1 << 20), "text/plain")
+    queue.add_outcomes([large] * 40, linger=0)
+    rounds = [queue.take(), queue.take()]
+    assert [len(taken.outcomes) for taken in rounds if taken] == [32, 8]
