@@ -28,7 +28,7 @@ from flowctl.portable.value_formats import FORMATS, Source, type_name
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
 SMALL = 32 << 10
-"""Bytes up to which a part of a value stays in its message, which can then still be recorded."""
+"""Bytes up to which a part of a value stays in its message."""
 _MOST_MEMBERS, _MOST_STORED_MEMBERS = 1000, 64
 """Limits for a large object whose small members stay in its message."""
 _COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separators": (",", ":")}
