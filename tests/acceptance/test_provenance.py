@@ -151,7 +151,7 @@ def test_joined_call_is_replayed_with_all_its_arguments(cluster: Cluster) -> Non
         assert "was used by another call" in refused.stderr
 
 
-def test_scattered_value_is_replayed_as_a_single_item_list(cluster: Cluster) -> None:
+def test_replay_of_a_scattered_value_ends_before_the_gather(cluster: Cluster) -> None:
     work = """
 def many(n):
     yield from range(n)
@@ -171,9 +171,11 @@ def gather(values):
         (whole,) = net.wait_for_finished("a.gather", 1)
         assert net.value(whole.id) == [0, 2, 4]
         member = net.calls("a.double", CallStatus.FINISHED)[0]
-        (again,) = net.command("replay", member.id, "--input", "8").split()
-        alone = net.wait_for_finished("a.gather", 2)[-1]
-        assert (alone.run_id, net.value(alone.id)) == (again, [16])
+        replayed = cluster.invoke("replay", member.id, "--input", "8")
+        assert "a.gather does not run again" in replayed.stderr
+        (late,) = until(lambda: net.calls("a.gather", CallStatus.CANCELLED), "the value arrives")
+        assert (late.run_id, late.failure.type) == (replayed.stdout.strip(), "omitted")
+        assert net.calls("a.gather", CallStatus.FINISHED) == [whole]
 
 
 LIVES = """

@@ -443,5 +443,7 @@ def _show_repeats(session: Session, control: Control, found: list[Repeat], done:
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
         print_message(session.flags, f"{plural(len(found), 'call')} {done}")
+    for note in dict.fromkeys(note for repeat in found for note in repeat.notes):
+        print_message(session.flags, note)
     sockets = replays.by_socket(control, [repeat.old for repeat in found])
     report_unserved(session, control, sorted(map(".".join, sockets)))

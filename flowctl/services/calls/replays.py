@@ -61,6 +61,16 @@ class Repeat(Struct, frozen=True, kw_only=True):
     id: CallId
     """The new call; the old one itself if its dead letter was sent back."""
     run_id: RunId
+    ends_before: tuple[str, ...] = ()
+    """For a replay, the sockets of the gathers and joins around the call, which do not run again."""
+
+    @property
+    def notes(self) -> list[str]:
+        """What the user may not expect."""
+        return [
+            f"{socket} does not run again: replay the call that its values descend from"
+            for socket in self.ends_before
+        ]
 
 
 class Choice(Struct, frozen=True, kw_only=True):
@@ -209,9 +219,11 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     )
     call_id = message.id
     control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
-    _send(control, socket, as_late(message, collectors_around(control, socket)))
+    around = collectors_around(control, socket)
+    _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, f"as {call_id}")])
-    return Repeat(old=old, id=call_id, run_id=message.run_id)
+    ends = tuple(collector.socket for collector in around)
+    return Repeat(old=old, id=call_id, run_id=message.run_id, ends_before=ends)
 
 
 def retry(

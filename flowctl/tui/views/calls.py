@@ -60,7 +60,9 @@ def _again(control: Control, target: Target, argument: str) -> str:
         replays.retry(control, [old], edited, named=True)
         return f"{old.id[:12]} runs again with a new input"
     found = replays.replay(control, old.id, edited)
-    return f"{old.id[:12]} runs again with a new input as {found.id[:12]}"
+    return "; ".join(
+        [f"{old.id[:12]} runs again with a new input as {found.id[:12]}", *found.notes]
+    )
 
 
 def _again_line(target: Target, argument: str) -> str:
@@ -71,7 +73,7 @@ def _again_line(target: Target, argument: str) -> str:
 
 def _replay(control: Control, target: Target, _argument: str) -> str:
     found = replays.replay(control, target.name)
-    return f"{target.name[:12]} runs again as {found.id[:12]}"
+    return "; ".join([f"{target.name[:12]} runs again as {found.id[:12]}", *found.notes])
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:

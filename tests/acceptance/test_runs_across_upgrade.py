@@ -1,0 +1,101 @@
+"""Runs that the previous release has begun complete after the upgrade, also while its workers still serve a part."""
+
+import pytest
+
+from flowctl.model.states import CallStatus
+from tests.cluster import Cluster, Daemon, until
+from tests.network_driver import STEPS, stage
+from tests.previous_release import PreviousRelease
+
+pytestmark = pytest.mark.slow("releases")
+
+CODE = (
+    STEPS
+    + """
+def each(values): yield from values
+def streamed(values):
+    yield values[0]
+    assert os.path.exists(os.environ["JOURNAL"] + ".open")
+    yield from values[1:]
+def same(value): return value
+def tenfold(n): return 10 * n
+def pair(a, b): return [a, b]
+"""
+)
+EARLY = {
+    **dict.fromkeys(("rows", "cells"), "each"),
+    "stream": {"task": "streamed", "stream": True},
+    **dict.fromkeys(("fork", "left"), "same"),
+}
+LAST = {**dict.fromkeys(("row", "table", "list"), "same"), "pair": "pair"}
+PLUGS = [
+    "early.rows -> early.cells",
+    "early.cells -> paused.cell",
+    {"from": "paused.cell", "to": "last.row", "gather": "early.cells"},
+    {"from": "last.row", "to": "last.table", "gather": "early.rows"},
+    {"from": "early.stream", "to": "last.list", "gather": "early.stream"},
+    "early.fork -> early.left",
+    "early.fork -> paused.right",
+    {"from": "early.left", "to": "last.pair", "argument": "a"},
+    {"from": "paused.right", "to": "last.pair", "argument": "b"},
+]
+
+
+@pytest.mark.parametrize("restarted", ["early paused last", "last", "early paused"])
+def test_gathers_joins_and_streams_complete(tmp_path, restarted):
+    previous = PreviousRelease(tmp_path / "previous")
+    cluster = Cluster(tmp_path / "home")
+    previous.flowctl(cluster.env, "db", "migrate")
+    try:
+        for name, words in {"s1": ["schedulerd"], "a1": ["agentd", "--cpus", "4"]}.items():
+            command = [*previous.python, "-m", *words, "--name", name]
+            log = cluster.settings.paths.logs / f"{name}.log"
+            cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
+        with stage(cluster, "n") as net:
+            begin_runs(previous, net)
+            upgrade(net, restarted.split())
+            net.open_gate()
+            net.command("resume", "paused")
+            net.command("errors", "retry", "--all", "-y")
+            net.send("early.fork", [3])
+            assert results(net, "last.table", 1) == [[[10, 20], [], [30]]]
+            assert results(net, "last.list", 1) == [[1, 2, 3]]
+            assert results(net, "last.pair", 3) == [[1, 10], [2, 20], [3, 30]]
+            assert net.control.store.dump()["slot"] == []
+    finally:
+        cluster.stop()
+
+
+def begin_runs(previous, net):
+    def command(*words):
+        previous.flowctl(net.cluster.env, "-n", net.name, *words)
+
+    sockets = {"early": EARLY, "paused": dict.fromkeys(("cell", "right"), "tenfold"), "last": LAST}
+    processors = {
+        name: net.code_processor(CODE) | {"sockets": own} for name, own in sockets.items()
+    }
+    command("apply", str(net.write(processors, PLUGS)), "-y", "--wait")
+    command("pause", "paused", "--wait")
+    command("send", "early.rows", "[[1, 2], [], [3]]")
+    command("send", "early.stream", "[1, 2, 3]")
+    command("send", "early.fork", "1")
+    command("send", "early.fork", "2")
+    for socket, count in {"last.table": 1, "last.list": 1, "last.pair": 2}.items():
+        until(lambda s=socket, n=count: len(net.calls(s, CallStatus.WAITING)) == n, socket)
+    until(lambda: net.calls("early.stream", CallStatus.FAILED), "the stream fails")
+
+
+def upgrade(net, restarted):
+    """Replace the daemons, and the workers of some processors."""
+    cluster = net.cluster
+    cluster.flowctl("db", "migrate")
+    for daemon in cluster.daemons.values():
+        daemon.stop()
+    cluster.start_daemon("s1", "schedulerd", "--name", "s1")
+    cluster.start_agent("a1")
+    for name in restarted:
+        net.command("restart", name, "--wait")
+
+
+def results(net, socket, count):
+    return sorted(net.value(call.id) for call in net.wait_for_finished(socket, count))
