@@ -51,7 +51,9 @@ def _with_ttl(call: ActiveCall) -> Message:
         return structs.replace(message, expires=None) if message.reason else message
     seconds = plug.spec.queue.ttl + (debounce.longest if debounce else 0.0)
     expires = call.received_at + timedelta(seconds=seconds)
-    return structs.replace(message, expires=expires, reason="", origin="")
+    if message.reason:  # a dead letter, which would never expire with its `reason`
+        return structs.replace(message, expires=expires, reason="", origin="", again=True)
+    return structs.replace(message, expires=min(expires, message.expires or expires))
 
 
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:

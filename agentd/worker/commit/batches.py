@@ -61,7 +61,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     if item.input.body.find(LINK_MARK) >= 0:  # `in` takes four times as long
         hide_links(finished)
     commit = _commit(item, finished)
-    if item.stream or item.redelivered or item.message.again or item.message.attempt > 1:
+    message = item.message  # a dead letter that is sent again has only its `reason`
+    if item.stream or item.redelivered or message.again or message.reason or message.attempt > 1:
         commit.outcome = outcome
     return commit
 

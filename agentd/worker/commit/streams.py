@@ -203,8 +203,8 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
 def _fail_diverged(commit: Commit, count: int) -> None:
     assert commit.outcome is not None
     text = (
-        f"an earlier attempt has passed on {plural(count, 'value')}, and this one began with others;"
-        " `flowctl replay` starts again as a new run"
+        f"an earlier attempt has passed on {plural(count, 'value')}, and this attempt did not begin"
+        " with the same; `flowctl replay` starts again as a new run"
     )
     outcome = structs.replace(
         commit.outcome, failure=Failure(type=DIVERGED, message=text), sends=(), retry=None, is_requeued=False

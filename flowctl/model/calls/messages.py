@@ -54,7 +54,7 @@ class Failure(Struct, frozen=True, kw_only=True):
 
     type: str
     """The name of the exception, or one of `timeout`, `killed`, `memory`, `malformed`, `cancelled`,
-    `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`."""
+    `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`, `diverged`."""
     message: str
     traceback: str = ""
     socket: str = ""

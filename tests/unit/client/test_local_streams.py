@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from decimal import Decimal
-from typing import Any
 
 import pytest
 
@@ -19,7 +18,7 @@ app = App("streams")
 @app.task(stream=True, retry=1, context=True)
 def prices(context: Context, count: int, fails: bool = False) -> Iterator[Decimal]:
     for number in range(count):
-        yield Decimal(10 * context.attempt + number)
+        yield Decimal(10 + number)
         if number == 1 and (context.attempt == 1 or fails):
             raise OSError("lost")
 
@@ -29,6 +28,21 @@ async def shrinking(context: Context) -> AsyncIterator[Decimal]:
     if context.attempt == 1:
         yield Decimal(1)
         raise OSError("lost")
+
+
+@app.task(stream=True, retry=5, context=True)
+def words(context: Context, first: list[str], repeats: int = 1) -> Iterator[str]:
+    """Begin each attempt with its word of `first`."""
+    yield first[context.attempt - 1] * repeats
+    yield " "
+    if context.attempt == 1:
+        raise OSError("lost")
+    yield "delete it"
+
+
+@app.task
+def length(word: str) -> int:
+    return len(word)
 
 
 @app.task
@@ -64,6 +78,7 @@ def outer(lists: list[list[int]]) -> list[list[int]]:
 app.plug(counts, numbers)
 app.plug(numbers, inner, gather=numbers)
 app.plug(inner, outer, gather="tasks.counts")
+app.plug(words, length)
 app.plug(prices, double)
 app.plug(double, collect, gather="tasks.prices")
 app.plug(shrinking, collect, gather="tasks.shrinking")
@@ -76,17 +91,37 @@ def local_flow() -> Iterator[LocalFlow]:
 
 
 def test_retry_continues_after_the_values_that_left(local_flow: LocalFlow) -> None:
-    assert list(prices.stream(3)) == [Decimal(10), Decimal(11), Decimal(22)]
-    assert local_flow.results(collect) == [[20, 22, 44]]
+    assert list(prices.stream(3)) == [Decimal(10), Decimal(11), Decimal(12)]
+    assert local_flow.results(collect) == [[20, 22, 24]]
 
 
-def test_gather_completes_without_values_and_after_a_shorter_retry(local_flow: LocalFlow) -> None:
-    async def read() -> list[Any]:
-        return [value async for value in shrinking.astream()]
+def test_gather_completes_without_values_but_not_after_a_shorter_retry(
+    local_flow: LocalFlow,
+) -> None:
+    seen: list[Decimal] = []
+
+    async def read() -> None:
+        async for value in shrinking.astream():
+            seen.append(value)  # noqa: PERF401 - the iteration raises
 
     assert list(prices.send(0).stream()) == []
-    assert asyncio.run(read()) == [1]
-    assert local_flow.results(collect) == [[], [1]]
+    with pytest.raises(CallFailed, match="diverged"):
+        asyncio.run(read())
+    assert (seen, local_flow.results(collect)) == ([1], [[]])
+
+
+def test_retry_with_other_values_fails_at_once_and_passes_nothing_on(local_flow: LocalFlow) -> None:
+    handle, seen = words.send(["You may", "Do not"]), []
+    with pytest.raises(CallFailed, match="diverged: an earlier attempt has passed on 2 values"):
+        seen.extend(handle.stream())
+    assert (seen, local_flow.results(length), handle.call.attempt) == (["You may", " "], [7, 1], 2)
+
+
+def test_large_values_are_compared_by_their_content(local_flow: LocalFlow) -> None:
+    assert words.send(["a", "a"], 2_000_000).result() is None
+    with pytest.raises(CallFailed, match="diverged"):
+        words.send(["a", "b"], 2_000_000).result()
+    assert local_flow.results(length) == [2_000_000, 1, 9, 2_000_000, 1]
 
 
 def test_failed_stream_keeps_its_values_and_completes_no_gather(local_flow: LocalFlow) -> None:
