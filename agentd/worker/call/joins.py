@@ -134,10 +134,8 @@ def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
     item.gathers = tickets.entries()
     item.joined += tuple(_awaited_messages(item, slots))
     values = [slot for slot in slots if slot.message.content_type != ABSENT]
-    if ends := [
-        slot.message.expires for slot in values if slot.message.expires and not slot.message.reason
-    ]:
-        item.message = structs.replace(item.message, expires=min(ends))
+    if arrived.mode != "latest":  # its values are used again, long after their own calls
+        _expire_with_first(item, [slot.message for slot in values])
     if arrived.is_fork:
         item.forwarded = calls_of_fork(route, item.message, arrived, slots)
         order = {name: place for place, name in enumerate(arrived.needs)}
@@ -146,6 +144,12 @@ def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
         item.forwarded = gathered_argument(route, item.message, tickets, values)
     if item.forwarded is None:
         _set_input(item, values)
+
+
+def _expire_with_first(item: ActiveCall, values: Sequence[Message]) -> None:
+    """Let the call of a join expire when the first of its values does; dead letters do not."""
+    if ends := [value.expires for value in values if value.expires and not value.reason]:
+        item.message = structs.replace(item.message, expires=min(ends))
 
 
 def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:

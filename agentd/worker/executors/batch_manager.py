@@ -60,6 +60,8 @@ class BatchManager(ExecutorManager):
         self._started: dict[int, ActiveCall] = {}
         """The batches that executors have, by the identity of their messages."""
         self._halves: deque[list[ActiveCall]] = deque()
+        self._expired: list[ActiveCall] = []
+        """Calls for the admission to refuse. `take` must not return them: it would change the line that is being read."""
         self.ending: dict[int, MakeOutcome] = {}
         """The outcomes of cancelled calls that keep their places until their batch ends, by their identity."""
         self._has_taken = False
@@ -104,6 +106,9 @@ class BatchManager(ExecutorManager):
         """Send the calls and batches that can start; return whether any call was taken."""
         if self._open or self._halves:
             self._start_due()
+        if expired := self._expired:
+            self._expired = []
+            self._worker.returned(expired)
         has_taken, self._has_taken = self._has_taken, False
         return super().flush() or has_taken
 
@@ -195,7 +200,7 @@ class BatchManager(ExecutorManager):
                 return False
             batch = min(due, key=lambda batch: (batch.calls[0].route.rank, batch.due))
             if expired := batch.withdraw_expired(self._clock.now()):
-                self._worker.returned(expired)  # the admission refuses them
+                self._expired += expired
                 continue
             if not self._start(members := batch.take()):
                 batch.extend(members)

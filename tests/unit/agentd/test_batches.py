@@ -14,6 +14,7 @@ from flowctl.errors import RecipeError
 from flowctl.model.networks.limits import Batch
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
+from tests import flows
 
 RECIPE = """version: 1
 network: shop
@@ -123,7 +124,9 @@ def test_a_batch_that_cannot_work_is_refused(text: str, message: str) -> None:
 
 def waiting(delivered: float, size: int = 1, rank: int = 1) -> Any:
     value, route = SimpleNamespace(body=bytes(size)), SimpleNamespace(rank=rank)
-    return SimpleNamespace(delivered=delivered, redelivered=False, input=value, route=route)
+    return SimpleNamespace(
+        delivered=delivered, redelivered=False, input=value, route=route, message=flows.message()
+    )
 
 
 def test_a_batch_is_due_after_the_wait_of_its_first_call_or_when_it_is_full() -> None:
