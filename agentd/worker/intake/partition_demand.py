@@ -92,7 +92,9 @@ def held_lengths(assignment: Assignment) -> dict[str, int]:
     return {
         plug.queue: plug.spec.queue.max_length
         for plug in assignment.inbound
-        if plug.spec.queue.max_length and plug.queue in queues
+        if plug.spec.queue.max_length
+        and plug.queue in queues
+        and plug.name not in assignment.unpaced
     }
 
 

@@ -2,26 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from flowctl.model.networks.flow import PlugSpec
 
 
 def waiting_cycle(
-    plugs: Sequence[PlugSpec], start: PlugSpec, streams: Collection[str] = ()
+    plugs: Sequence[PlugSpec],
+    start: PlugSpec,
+    streams: Collection[str] = (),
+    limits: Mapping[str, str] | None = None,
 ) -> bool:
     """Return whether the target of a plug can wait for the processor of its source, which would be a deadlock.
 
     A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets `streams`.
+    It also waits for the processors with which it shares places; `limits` has the name of each socket's limit.
 
     >>> plugs = [PlugSpec(source="a.read", target="b.split"), PlugSpec(source="b.split", target="a.save")]
     >>> waiting_cycle(plugs, plugs[0], {"a.read"}), waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})
     (False, True)
+    >>> waiting_cycle(plugs, plugs[0], {"a.read"}, {"a.read": "api", "b.split": "api"})
+    True
     """
-    waits = [
-        PlugSpec(source=plug.source.partition(".")[0], target=plug.target.partition(".")[0])
+    ends = [
+        (plug.source, plug.target)
         for plug in plugs
         if plug.queue.max_length or plug.source in streams
+    ]
+    named = (limits or {}).items()
+    ends += [(one, other) for one, name in named for other, same in named if name == same]
+    waits = [
+        PlugSpec(source=source.partition(".")[0], target=target.partition(".")[0])
+        for source, target in ends
     ]
     return start.source.partition(".")[0] in _below(waits, start.target.partition(".")[0])
 

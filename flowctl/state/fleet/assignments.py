@@ -143,14 +143,23 @@ def _secrets(
 
 
 def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) -> frozenset[str]:
-    """Return `unpaced` for the streams among these sockets."""
-    if not (mine := {socket.name for socket in sockets if socket.spec.stream}):
+    """Return `unpaced` for the plugs from the streams, and into the shared limits, among these sockets."""
+    mine = {socket.name for socket in sockets if socket.spec.stream}
+    sharing = _shared_limits(sockets)
+    if not (mine or sharing):
         return frozenset()
     every = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in every if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
-    specs, own = [plug.spec for plug in plugs], [plug for plug in plugs if plug.spec.source in mine]
-    return frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams))
+    specs, limits = [plug.spec for plug in plugs], _shared_limits(every)
+    own = [plug for plug in plugs if plug.spec.source in mine or plug.spec.target in sharing]
+    return frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams, limits))
+
+
+def _shared_limits(sockets: Sequence[Socket]) -> dict[str, str]:
+    """Return the names of the limits with places that other sockets may have, by socket."""
+    limits = ((socket.name, socket.spec.limit) for socket in sockets)
+    return {name: own.name for name, own in limits if own and own.name and own.concurrency}
 
 
 def _running_commits(
