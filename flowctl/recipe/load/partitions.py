@@ -8,6 +8,8 @@ from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
 from flowctl.model.networks.limits import PartitionLimit, QueueLimits, RateScope
 from flowctl.recipe.syntax.diagnostics import Notes
 
+ON_CANVAS = "has no effect on a canvas, whose call ends when its first steps are sent"
+"""Release 0.5.0 accepted such a limit, so stored networks may have it."""
 _Problem = tuple[str, str, str]
 """The key, the message and the remedy."""
 
@@ -37,8 +39,7 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
     if limit and limit.rate and limit.rate.scope is RateScope.WORKER:
         yield "limit.rate.scope", "a limit applies to all workers together", "remove `scope`"
     if limit and limit.concurrency and owner.canvas:
-        message = "has no effect on a canvas, whose call ends when its first steps are sent"
-        yield "limit.concurrency", message, "limit the sockets of its steps"
+        yield "limit.concurrency", ON_CANVAS, "limit the sockets of its steps"
     if debounce and debounce.longest < debounce.wait:
         yield "debounce.max", "is shorter than `wait`", ""
     if debounce and owner.track is not Track.ALL:

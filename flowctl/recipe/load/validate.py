@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -22,20 +22,30 @@ from flowctl.recipe.load.parse import (
     TOO_MANY,
     build_checked,
 )
+from flowctl.recipe.load.partitions import ON_CANVAS
 from flowctl.recipe.load.tasks import Read
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Node, tree_of
 
 
 def validate(
-    spec: NetworkSpec, *, source: str, folder: str = "", read: Read | None = None
+    spec: NetworkSpec,
+    *,
+    source: str,
+    folder: str = "",
+    read: Read | None = None,
+    is_stored: bool = False,
 ) -> NetworkSpec:
     """Return the network as `parse(dump(spec))` does, without writing and reading its text.
+
+    With `is_stored`, it may have the keys without effect that an earlier release has accepted.
 
     Raises:
         RecipeError: the network is invalid. The problems have paths, but no lines.
     """
-    found = from_values(recipe_values(spec), source=source, folder=folder, read=read)
+    accepted = (ON_CANVAS,) if is_stored else ()
+    values = recipe_values(spec)
+    found = from_values(values, source=source, folder=folder, read=read, accepted=accepted)
     return structs.replace(found, comments=spec.comments)
 
 
@@ -47,8 +57,9 @@ def from_values(
     read: Read | None = None,
     auto_concurrency: int = 1,
     discover: Discover | None = None,
+    accepted: Collection[str] = (),
 ) -> NetworkSpec:
-    """Return the network whose recipe has these plain values.
+    """Return the network whose recipe has these plain values; problems with a message in `accepted` are ignored.
 
     Raises:
         RecipeError: it is invalid. The problems have paths, but no lines.
@@ -60,8 +71,9 @@ def from_values(
     built = build_checked(
         node, notes, folder=folder, read=read, auto_concurrency=auto_concurrency, discover=discover
     )
-    if notes.problems or built is None:
-        problems = (replace(problem, line=0, column=0) for problem in notes.in_order())
+    found = [problem for problem in notes.in_order() if problem.message not in accepted]
+    if found or built is None:
+        problems = (replace(problem, line=0, column=0) for problem in found)
         raise RecipeError(tuple(problems), source=source)
     return built
 

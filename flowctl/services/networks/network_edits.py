@@ -88,7 +88,7 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
             new.append(problem)
     if new:
         raise RecipeError(tuple(new), source=source)
-    return validate(target, source=source)
+    return validate(target, source=source, is_stored=True)
 
 
 def _problems(spec: NetworkSpec) -> tuple[Problem, ...]:

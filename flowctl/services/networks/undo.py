@@ -302,7 +302,8 @@ def _refuse_invalid(
     from flowctl.recipe.load.validate import validate
 
     if planned.target is not None:
-        validate(planned.spec, source=f"network {entry.network} without change {entry.id}")
+        source = f"network {entry.network} without change {entry.id}"
+        validate(planned.spec, source=source, is_stored=True)
     gone = affected.abandoned_queues(planned.changes, planned.spec)
     if gone and not force:
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
