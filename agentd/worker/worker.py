@@ -374,7 +374,7 @@ class Worker:
         self._admission.backlogs.report(filled, self._clock.monotonic())
 
     def _carry_out(self, decisions: Decisions) -> None:
-        self._ask_committer(decisions)
+        self._pass_to_committer(decisions)
         if decisions.reads:
             self._values.read_fields(decisions.reads)
         if decisions.stale:
@@ -384,7 +384,7 @@ class Worker:
         if decisions.ended:
             self._on_ended(decisions.ended)
 
-    def _ask_committer(self, decisions: Decisions) -> None:
+    def _pass_to_committer(self, decisions: Decisions) -> None:
         if decisions.lookups:
             self._committer.look(decisions.lookups)
         if decisions.arrivals:
