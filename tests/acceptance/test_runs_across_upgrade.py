@@ -56,7 +56,7 @@ def test_gathers_joins_and_streams_complete(tmp_path, restarted):
             upgrade(net, restarted.split())
             net.open_gate()
             net.command("resume", "paused")
-            net.command("errors", "retry", "--all", "-y")
+            net.command("errors", "retry", "--all")
             net.send("early.fork", [3])
             assert results(net, "last.table", 1) == [[[10, 20], [], [30]]]
             assert results(net, "last.list", 1) == [[1, 2, 3]]
@@ -80,8 +80,9 @@ def begin_runs(previous, net):
     command("send", "early.stream", "[1, 2, 3]")
     command("send", "early.fork", "1")
     command("send", "early.fork", "2")
-    for socket, count in {"last.table": 1, "last.list": 1, "last.pair": 2}.items():
+    for socket, count in {"last.list": 1, "last.pair": 2}.items():
         until(lambda s=socket, n=count: len(net.calls(s, CallStatus.WAITING)) == n, socket)
+    net.wait_for_finished("early.cells", 3)
     until(lambda: net.calls("early.stream", CallStatus.FAILED), "the stream fails")
 
 

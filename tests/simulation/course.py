@@ -43,7 +43,7 @@ class Runtime(Protocol):
     def begin(self, trials: Sequence[Trial]) -> None:
         """Start the trials, and stop their schedules after some periods."""
 
-    def settle(self, trials: Sequence[Trial]) -> None:
+    def come_to_rest(self, trials: Sequence[Trial]) -> None:
         """Let the trials act until nothing happens any more."""
 
     def reload(self) -> None:
@@ -62,11 +62,11 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     courses = [_Course(runtime, flow) for flow in flows]
     trials = [course.trial for course in courses]
     runtime.begin(trials)
-    runtime.settle(trials)
+    runtime.come_to_rest(trials)
     for course in courses:
         with course.noting_errors():
             course.trial.cancel_waiting()
-    runtime.settle(trials)
+    runtime.come_to_rest(trials)
     for course in courses:
         course.check_first_rest()
     going = [course for course in courses if course.continues]
@@ -77,7 +77,7 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
         with course.noting_errors():
             course.end()
     if going:
-        runtime.settle(trials)
+        runtime.come_to_rest(trials)
     for course in going:
         course.check_second_rest()
     return [course.outcome for course in courses]

@@ -97,7 +97,7 @@ class _ClusterRuntime:
         threading.Event().wait(_PAUSE)
         return any([trial.act() for trial in trials])  # noqa: C419 - all must act
 
-    def settle(self, trials: Sequence[Trial]) -> None:
+    def come_to_rest(self, trials: Sequence[Trial]) -> None:
         deadline = time.monotonic() + 2 * TIMEOUT
         busy_at = time.monotonic()
         size = 0

@@ -79,12 +79,12 @@ def _comes_before(first: Position, second: Position) -> bool:
     return False
 
 
-def _is_in_order(wanted: list[Any], found: list[str]) -> bool:
-    texts = list(map(values.text, wanted))
-    if not isinstance(wanted, Gathered):
+def _is_in_order(required: list[Any], found: list[str]) -> bool:
+    texts = list(map(values.text, required))
+    if not isinstance(required, Gathered):
         return texts == found
     places = {
-        t: place for t, place in zip(texts, wanted.positions, strict=True) if texts.count(t) == 1
+        t: place for t, place in zip(texts, required.positions, strict=True) if texts.count(t) == 1
     }
     ordered = [places[text] for text in found if text in places]
     return not any(_comes_before(later, earlier) for earlier, later in combinations(ordered, 2))
@@ -137,6 +137,6 @@ def _partial(trial: Trial, expected: Expected, observed: Observed) -> Iterator[V
     if observed.omitted and not expected.has_losses:
         yield Violation("whole run is partial", ", ".join(sorted(observed.omitted)))
     has_one_entry = len({send.target for send in trial.flow.sends}) == 1
-    wanted = len(expected.partial) if has_one_entry else min(len(expected.partial), 1)
-    if len(observed.omitted) < wanted:
-        yield Violation("partial run is not marked", f"{len(observed.omitted)} of {wanted} runs")
+    required = len(expected.partial) if has_one_entry else min(len(expected.partial), 1)
+    if len(observed.omitted) < required:
+        yield Violation("partial run is not marked", f"{len(observed.omitted)} of {required} runs")

@@ -134,7 +134,7 @@ class _LocalRuntime:
             self._advance(trial, SCHEDULE_PERIODS * SIMULATED["period"])
             trial.stop_schedule()
 
-    def settle(self, trials: Sequence[Trial]) -> None:
+    def come_to_rest(self, trials: Sequence[Trial]) -> None:
         self._advance(trials[0], inf)
 
     def _advance(self, trial: Trial, end: float) -> None:
