@@ -91,6 +91,8 @@ class Forks:
             return None
         for step in descent:
             node = step.call.node
+            if self._gets_list_and_more(node, join, plugged):
+                return Step(step.call)
             if not self._forks(self._flow.leaving(node.name), join, plugged):
                 continue
             always = self._flow.leaving(node.name, "result")
@@ -103,10 +105,28 @@ class Forks:
                 return step
         return None
 
+    def ends_behind(self, first: Plug, descent: Descent) -> set[Plug | str]:
+        """Return the gathers, and the sockets of the joins, that a descent is inside of and that a plug leads to."""
+        generators = {step.call.node.name for step in descent}
+        reached = self._reached[first]
+        joins = {plug.target for plug in reached if plug.argument}
+        forked = {name for name in joins if self.find(self._flow.nodes[name], descent)}
+        return {plug for plug in reached if plug.gather in generators} | forked
+
     def _forks(self, plugs: Iterable[Plug], join: Node, plugged: set[str]) -> bool:
         """Return whether plugs together lead to all arguments, but not each; those that lead to none do not count."""
         filled = [{p.argument for p in self._reached[o] if p.target == join.name} for o in plugs]
         return set().union(*filled) == plugged and any(own and own != plugged for own in filled)
+
+    def _gets_list_and_more(self, generator: Node, join: Node, plugged: set[str]) -> bool:
+        """Return whether a generator leads to all arguments, and one of its gathers only to some."""
+
+        def filled(plugs: Iterable[Plug]) -> set[str]:
+            return {p.argument for o in plugs for p in self._reached[o] if p.target == join.name}
+
+        lists = [filled([plug]) for plug in self._flow.plugs if plug.gather == generator.name]
+        is_whole = filled(self._flow.leaving(generator.name, "result")) == plugged
+        return is_whole and any(own and own != plugged for own in lists)
 
     def _is_gathered_before(self, generator: Node, join: Node) -> bool:
         gathers = (plug for plug in self._flow.plugs if plug.gather == generator.name)

@@ -488,11 +488,10 @@ class Interpreter:
             if end == "cancelled" and verdict == "wait":
                 verdict = "fail"
             verdicts[gather] = "handled" if gather.plug in handled else verdict
-        levels = {gather.scope for gather, verdict in verdicts.items() if verdict != "handled"}
-        if len(levels) > 1 and {"wait", "fail"} & set(verdicts.values()):
+        while linked := self._linked(verdicts, descent):
             if end == "cancelled":
-                raise Unspecified("a cancellation before an inner and an outer gather")
-            verdicts = {g: "wait" if v == "omit" else v for g, v in verdicts.items()}
+                raise Unspecified("a cancellation before gathers that depend on each other")
+            verdicts |= dict.fromkeys(linked, "wait")
         gathers = dict(verdicts)
         for plug in self._plugs_behind(node, descent):
             target = flow.nodes[plug.target]
@@ -506,6 +505,13 @@ class Interpreter:
                     verdicts[join] = self._verdict_of_join(join, descent, end, gathers)
         for collector, verdict in verdicts.items():
             collector.verdicts.append((verdict, call if end == "failed" else None))
+
+    def _linked(self, verdicts: dict[Collector, str], descent: Descent) -> list[Collector]:
+        """Return the gathers that would omit a value, but share a gather or join with one that does not."""
+        ends = {gather: self._forks.ends_behind(gather.plug, descent) for gather in verdicts}
+        waiting = [ends[gather] for gather, own in verdicts.items() if own in ("wait", "fail")]
+        omitting = [gather for gather, own in verdicts.items() if own == "omit"]
+        return [gather for gather in omitting if any(ends[gather] & other for other in waiting)]
 
     def _verdict_of_join(
         self, join: Collector, descent: Descent, end: str, gathers: dict[Collector, str]

@@ -199,8 +199,11 @@ class _Options:
         flow = self._flow
 
         def can_expire(node: Node) -> bool:
-            is_plain = not {"retry", "debounce"} & node.keys.keys() and not node.cancels
-            return is_plain and self._is_simple(node) and not node.lap
+            is_plain = not {"retry", "debounce", "arguments"} & node.keys.keys()
+            return is_plain and self._is_simple(node) and not (node.lap or node.cancels)
+
+        if flow.nodes["s0"].kind == "data":  # the ledger cannot tell its runs apart
+            return
 
         for plug in self._plugs(0.4):
             is_only = len(flow.entering(plug.target)) == 1 and "delay" not in plug.keys
@@ -233,7 +236,7 @@ class _Options:
         flow = self._flow
         entry = flow.nodes["s0"]
         can_expire = any("ttl" in plug.keys.get("queue", {}) for plug in flow.plugs)
-        if can_expire or {"debounce", "queue", "limit"} & entry.keys.keys():
+        if can_expire or entry.kind == "data" or {"debounce", "queue", "limit"} & entry.keys.keys():
             return
         if all(send.target == "s0" for send in flow.sends):
             flow.sends = [type(flow.sends[0])("s0", 0)]

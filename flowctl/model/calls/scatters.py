@@ -31,11 +31,10 @@ class Scatter:
         collectors = tickets.collectors
         self._given, self._sender, self._socket_id = tickets, sender, socket_id
         self._mark = "" if is_directed else generator_mark(socket_id)
-        # The whole call is the fork of a join that gets one of its lists, or different values over different plugs.
-        gathers = collectors.gathers_of(socket_id)
-        behind = {name for gather in gathers for name in collectors.reach(gather.queue)}
-        joins = collectors.forked_joins([plug.queue for plug in plugs])
-        whole = [join for join in joins if is_directed or join.name in behind]
+        queues = [plug.queue for plug in plugs]
+        whole = collectors.joins_of_lists(collectors.gathers_of(socket_id), queues)
+        if is_directed:  # the arguments of a join are then different values
+            whole += collectors.forked_joins(queues)
         self._tickets = tickets.forked(whole, sender.id)
 
     def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:

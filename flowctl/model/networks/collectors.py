@@ -72,6 +72,23 @@ class Collectors(Struct, frozen=True):
             if frozenset().union(*filled) == self.by_name[name].arguments and len(set(filled)) > 1
         ]
 
+    def joins_of_lists(
+        self, gathers: Sequence[Collector], queues: Sequence[str]
+    ) -> list[Collector]:
+        """Return the joins whose fork is the whole call of a generator with these gathers and queues.
+
+        They get one of its lists, and values that have taken another way since the generator.
+        """
+        forked = self.forked_joins(queues)
+        found = {}
+        for gather in gathers:
+            for name, arguments in self.reach(gather.queue).items():
+                join = self.by_name[name]
+                filled = frozenset().union(*(self.reach(own).get(name, ()) for own in queues))
+                if join in forked or (arguments and arguments < filled == join.arguments):
+                    found[name] = join
+        return list(found.values())
+
     def nearest(self, socket: str, gathers: Collection[str]) -> set[str]:
         """Return the joins, and these gathers, that a socket can reach without passing one of the gathers."""
         closed = {self.by_name[name].queue: name for name in gathers}
@@ -86,8 +103,10 @@ class Collectors(Struct, frozen=True):
         started: set[str] = set()
         for source, ways in self.ways.items():
             if source != socket and socket in _below(self.ways, source):
-                started |= {join.name for join in self.forked_joins([way.queue for way in ways])}
-                started |= {own.name for own in self.by_name.values() if own.generator == source}
+                queues = [way.queue for way in ways]
+                gathers = [own for own in self.by_name.values() if own.generator == source]
+                joins = self.forked_joins(queues) + self.joins_of_lists(gathers, queues)
+                started |= {own.name for own in gathers + joins}
         found = [own for own in self.by_name.values() if own.name in started]
         return [
             own for own in reversed(found) if own.name in self.reach(queue) and own.queue != queue

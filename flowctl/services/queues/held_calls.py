@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from msgspec import structs
 
+from flowctl.errors import PublishFailed
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
@@ -62,8 +64,14 @@ def delete(control: Control, queue: str, ids: Sequence[str] | None = None) -> in
 
 
 def release(control: Control, ids: Sequence[str]) -> int:
-    """Return held calls to their queues, and return their number."""
-    return sum(_publish(control, control.store.traffic.waits.take_out(s)) for s in _batches(ids))
+    """Return held calls to their queues, and return their number; the scheduler sends those that do not fit."""
+    count = 0
+    for some in _batches(ids):
+        messages = control.store.traffic.waits.take_out(some)
+        count += len(messages)
+        with suppress(PublishFailed):
+            _publish(control, messages)
+    return count
 
 
 def _chosen(control: Control, queue: str, ids: Sequence[str] | None, limit: int) -> list[str]:
