@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import traceback
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
@@ -114,16 +115,20 @@ class _Course:
     def check_first_rest(self) -> None:
         flow, outcome = self.trial.flow, self.outcome
         self._first = observed = self._observe()
-        outcome.lists = sorted(f"{a.socket} <- {a.lists}" for a in observed.attempts if a.lists)
         sends = flow.sends
         if flow.scheduled:
             sends = sends * len({a.run for a in observed.attempts if a.socket == sends[0].target})
-        self._interpreter = Interpreter(flow, {(a.socket, a.input) for a in observed.attempts})
+        self._interpreter = Interpreter(
+            flow, Counter((a.socket, a.input) for a in observed.attempts)
+        )
         try:
             expected = self._interpreter.run(sends)
         except Unspecified as reason:  # only after an expiry
             outcome.unspecified = str(reason)
             return
+        unordered = {choice.socket for choice in expected.choices}
+        listed = (a for a in observed.attempts if a.lists and a.socket not in unordered)
+        outcome.lists = sorted(f"{attempt.socket} <- {attempt.lists}" for attempt in listed)
         outcome.violations += laws.at_rest(self.trial, expected, observed)
         outcome.violations += KeyLaws(
             self.trial, observed, is_local=self._runtime.is_local

@@ -91,7 +91,7 @@ class Forks:
             return None
         for step in descent:
             node = step.call.node
-            if self._gets_list_and_more(node, join, plugged):
+            if self._has_fork_before_gather(node, join, plugged):
                 return Step(step.call)
             if not self._forks(self._flow.leaving(node.name), join, plugged):
                 continue
@@ -99,7 +99,7 @@ class Forks:
             is_chosen = node.kind in ("router", "chooser") or not self._forks(always, join, plugged)
             if is_chosen or step.index == FAILED:
                 raise Unspecified("a fork whose plugs do not all get a message")
-            if node.kind != "generator" or self._is_gathered_before(node, join):
+            if node.kind != "generator":
                 return Step(step.call)
             if step.index is not None:
                 return step
@@ -118,19 +118,19 @@ class Forks:
         filled = [{p.argument for p in self._reached[o] if p.target == join.name} for o in plugs]
         return set().union(*filled) == plugged and any(own and own != plugged for own in filled)
 
-    def _gets_list_and_more(self, generator: Node, join: Node, plugged: set[str]) -> bool:
-        """Return whether a generator leads to all arguments, and one of its gathers only to some."""
-
-        def filled(plugs: Iterable[Plug]) -> set[str]:
-            return {p.argument for o in plugs for p in self._reached[o] if p.target == join.name}
-
-        lists = [filled([plug]) for plug in self._flow.plugs if plug.gather == generator.name]
-        is_whole = filled(self._flow.leaving(generator.name, "result")) == plugged
-        return is_whole and any(own and own != plugged for own in lists)
-
-    def _is_gathered_before(self, generator: Node, join: Node) -> bool:
-        gathers = (plug for plug in self._flow.plugs if plug.gather == generator.name)
-        return any(p.target == join.name for plug in gathers for p in self._reached[plug])
+    def _has_fork_before_gather(self, generator: Node, join: Node, plugged: set[str]) -> bool:
+        """Return whether a join forks between a generator and a gather of it that leads to the join."""
+        flow = self._flow
+        for gather in flow.plugs:
+            if gather.gather != generator.name:
+                continue
+            if all(plug.target != join.name for plug in self._reached[gather]):
+                continue
+            inside = flow.reach(flow.leaving(generator.name), [gather])
+            before = {plug.source for plug in inside if gather in self._reached[plug]}
+            if any(self._forks(flow.leaving(name), join, plugged) for name in before):
+                return True
+        return False
 
 
 def pair(

@@ -90,9 +90,10 @@ class Collector:
 class Interpreter:
     """Runs one flow. `started` has the calls that did not expire, as socket and input; None if none expired."""
 
-    def __init__(self, flow: Flow, started: set[tuple[str, str]] | None = None) -> None:
+    def __init__(self, flow: Flow, started: Counter[tuple[str, str]] | None = None) -> None:
         self._flow = flow
         self._started = started
+        self._admitted: Counter[tuple[str, str]] = Counter()
         self._forks = Forks(flow)
         self._expected = Expected()
         self._collectors: dict[Any, Collector] = {}
@@ -175,10 +176,12 @@ class Interpreter:
 
     def _admit(self, call: Call, *, can_expire: bool = False) -> None:
         entry = (call.node.name, values.input_text(call.arguments))
-        has_expired = self._started is not None and entry not in self._started
+        self._admitted[entry] += 1
+        has_expired = self._started is not None and self._admitted[entry] > self._started[entry]
+        gathers = self._gathers_behind(call.node, call.descent)
         if can_expire and has_expired and not self._is_repaired:
             self._fail(call, "expired")
-        elif "debounce" in call.node.keys and not self._gathers_behind(call.node, call.descent):
+        elif "debounce" in call.node.keys and all(own.state == "ended" for own in gathers):
             self._debounced[call.node.name].append(call)
         else:
             self._call(call)
@@ -371,7 +374,7 @@ class Interpreter:
         assert collector.scope
         own = {collector.plug} if collector.plug else set(self._flow.entering(collector.node.name))
         for other in self._open():
-            if other is collector:
+            if other is collector or (not other.plug and other.node.join.get("mode") == "latest"):
                 continue
             if other.plug and other.scope:
                 descents = [(*other.scope.call.descent, other.scope)]
@@ -488,30 +491,32 @@ class Interpreter:
             if end == "cancelled" and verdict == "wait":
                 verdict = "fail"
             verdicts[gather] = "handled" if gather.plug in handled else verdict
-        while linked := self._linked(verdicts, descent):
+        joins: dict[Collector, bool] = {}
+        for plug in self._plugs_behind(node, descent):
+            target = flow.nodes[plug.target]
+            is_joined = plug.argument and all(plug is not gather.plug for gather in verdicts)
+            if is_joined and (fork := self._forks.find(target, descent)):
+                joins[self._join(target, fork)] = any(p.target == target.name for p in handled)
+        while True:
+            found = verdicts | {
+                join: "handled" if is_handled else self._verdict_of_join(join, descent, end, verdicts)
+                for join, is_handled in joins.items()
+            }  # fmt: skip
+            if not (linked := self._linked(found, descent)):
+                break
             if end == "cancelled":
                 raise Unspecified("a cancellation before gathers that depend on each other")
             verdicts |= dict.fromkeys(linked, "wait")
-        gathers = dict(verdicts)
-        for plug in self._plugs_behind(node, descent):
-            target = flow.nodes[plug.target]
-            if not plug.argument or any(plug is gather.plug for gather in gathers):
-                continue
-            if fork := self._forks.find(target, descent):
-                join = self._join(target, fork)
-                if any(other.target == target.name for other in handled):
-                    verdicts[join] = "handled"
-                else:
-                    verdicts[join] = self._verdict_of_join(join, descent, end, gathers)
-        for collector, verdict in verdicts.items():
+        for collector, verdict in found.items():
             collector.verdicts.append((verdict, call if end == "failed" else None))
 
     def _linked(self, verdicts: dict[Collector, str], descent: Descent) -> list[Collector]:
-        """Return the gathers that would omit a value, but share a gather or join with one that does not."""
-        ends = {gather: self._forks.ends_behind(gather.plug, descent) for gather in verdicts}
-        waiting = [ends[gather] for gather, own in verdicts.items() if own in ("wait", "fail")]
-        omitting = [gather for gather, own in verdicts.items() if own == "omit"]
-        return [gather for gather in omitting if any(ends[gather] & other for other in waiting)]
+        """Return the gathers that would omit a value, but lead to a gather or join that waits for it."""
+        waiting = set()
+        for own in (own for own, verdict in verdicts.items() if verdict in ("wait", "fail")):
+            waiting |= self._forks.ends_behind(own.plug, descent) if own.plug else {own.node.name}
+        omitting = [gather for gather, verdict in verdicts.items() if verdict == "omit"]
+        return [own for own in omitting if self._forks.ends_behind(own.plug, descent) & waiting]
 
     def _verdict_of_join(
         self, join: Collector, descent: Descent, end: str, gathers: dict[Collector, str]

@@ -202,9 +202,6 @@ class _Options:
             is_plain = not {"retry", "debounce", "arguments"} & node.keys.keys()
             return is_plain and self._is_simple(node) and not (node.lap or node.cancels)
 
-        if flow.nodes["s0"].kind == "data":  # the ledger cannot tell its runs apart
-            return
-
         for plug in self._plugs(0.4):
             is_only = len(flow.entering(plug.target)) == 1 and "delay" not in plug.keys
             if is_only and can_expire(flow.nodes[plug.target]) and self._takes_queue_limits(plug):

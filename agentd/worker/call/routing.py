@@ -391,7 +391,8 @@ def _route_failure(
     # Without a record of its whole input, only its message can repeat the call.
     is_dead |= report is None or (outcome.input is None and is_part(route, message))
     # Such a call can be retried and fail again, and each report needs a separate ID.
-    number = int(outcome.finished_at.timestamp() * 1e6) if is_dead or tickets.held else 0
+    may_return = is_dead or tickets.held or outcome.is_stream
+    number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
     document = Value(msgspec.json.encode(report or failure))
     reports = [
         over_plug(

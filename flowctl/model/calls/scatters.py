@@ -31,10 +31,9 @@ class Scatter:
         collectors = tickets.collectors
         self._given, self._sender, self._socket_id = tickets, sender, socket_id
         self._mark = "" if is_directed else generator_mark(socket_id)
-        queues = [plug.queue for plug in plugs]
-        whole = collectors.joins_of_lists(collectors.gathers_of(socket_id), queues)
+        whole = collectors.joins_of_lists(collectors.gathers_of(socket_id))
         if is_directed:  # the arguments of a join are then different values
-            whole += collectors.forked_joins(queues)
+            whole += collectors.forked_joins([plug.queue for plug in plugs])
         self._tickets = tickets.forked(whole, sender.id)
 
     def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.networks.flow import OnFailure, Plug, PlugKind, SocketSpec
 from flowctl.model.networks.naming import links_networks
@@ -27,6 +27,8 @@ class Collector(Struct, frozen=True, kw_only=True):
     """The socket whose values it gathers; empty for a join."""
     generator_id: str = ""
     on_failure: OnFailure | None = None
+    forked: tuple[str, ...] = ()
+    """The joins behind a gather that fork between its generator and it; the generator takes the place of that fork."""
     arguments: frozenset[str] = frozenset()
     """The arguments of a join that have plugs."""
     has_timeout: bool = False
@@ -72,22 +74,9 @@ class Collectors(Struct, frozen=True):
             if frozenset().union(*filled) == self.by_name[name].arguments and len(set(filled)) > 1
         ]
 
-    def joins_of_lists(
-        self, gathers: Sequence[Collector], queues: Sequence[str]
-    ) -> list[Collector]:
-        """Return the joins whose fork is the whole call of a generator with these gathers and queues.
-
-        They get one of its lists, and values that have taken another way since the generator.
-        """
-        forked = self.forked_joins(queues)
-        found = {}
-        for gather in gathers:
-            for name, arguments in self.reach(gather.queue).items():
-                join = self.by_name[name]
-                filled = frozenset().union(*(self.reach(own).get(name, ()) for own in queues))
-                if join in forked or (arguments and arguments < filled == join.arguments):
-                    found[name] = join
-        return list(found.values())
+    def joins_of_lists(self, gathers: Iterable[Collector]) -> list[Collector]:
+        """Return the joins whose fork is the whole call of the generator of these gathers."""
+        return [self.by_name[name] for gather in gathers for name in gather.forked]
 
     def nearest(self, socket: str, gathers: Collection[str]) -> set[str]:
         """Return the joins, and these gathers, that a socket can reach without passing one of the gathers."""
@@ -103,10 +92,9 @@ class Collectors(Struct, frozen=True):
         started: set[str] = set()
         for source, ways in self.ways.items():
             if source != socket and socket in _below(self.ways, source):
-                queues = [way.queue for way in ways]
                 gathers = [own for own in self.by_name.values() if own.generator == source]
-                joins = self.forked_joins(queues) + self.joins_of_lists(gathers, queues)
-                started |= {own.name for own in gathers + joins}
+                joins = self.forked_joins([way.queue for way in ways])
+                started |= {own.name for own in gathers + joins + self.joins_of_lists(gathers)}
         found = [own for own in self.by_name.values() if own.name in started]
         return [
             own for own in reversed(found) if own.name in self.reach(queue) and own.queue != queue
@@ -145,7 +133,22 @@ def find_collectors(
     ways = {source: tuple(some) for source, some in outgoing.items()}
     # The sort is stable: a gather into an argument stays before the join of the same socket.
     ordered = sorted((own for own, _ in ends), key=lambda own: -len(_below(ways, own.socket)))
-    return Collectors({own.name: own for own in ordered}, dict(by_queue), ways)
+    found = Collectors({own.name: own for own in ordered}, dict(by_queue), ways)
+    by_name = {own.name: structs.replace(own, forked=_forked_before(found, own)) for own in ordered}
+    return structs.replace(found, by_name=by_name)
+
+
+def _forked_before(collectors: Collectors, gather: Collector) -> tuple[str, ...]:
+    """Return `Collector.forked`."""
+    behind = collectors.reach(gather.queue)
+    if not gather.generator or not any(behind.values()):
+        return ()
+    names: set[str] = set()
+    for socket in _below(collectors.ways, gather.generator, [gather.queue]):
+        queues = [way.queue for way in collectors.ways.get(socket, ())]
+        if any(gather.name in collectors.reach(queue) for queue in queues):
+            names |= {join.name for join in collectors.forked_joins(queues)}
+    return tuple(sorted(names.intersection(behind)))
 
 
 _End = tuple[Collector, list[tuple[Plug, str]]]

@@ -1,7 +1,8 @@
 """Replays and retries calls: a replay is a new run that refers to the old one, a retry belongs to the same run.
 
 A failed call whose message is a dead letter is retried as the same call. If an error plug received the
-failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input.
+failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input;
+only a step of a canvas, and a stream that has passed on values, remain the same call.
 A failure that only reports others stands for these; see `reported_failures`.
 """
 
@@ -290,12 +291,15 @@ def _retry(
         around = collectors_around(control, socket) if rest else ()
         broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
         pointers = {breakage.cause: breakage.pointer for breakage in broken}
+        passed = control.store.traffic.streams.passed([call.id for call in rest])
         for call in rest:
             value, due = _input_of(control, call, edited), schedules.due_of(control, call)
             message = new_message(control, call, value, due, run_id=call.run_id, once=once)
             message = structs.replace(message, parent=call.parent, plug=call.plug)
             if pointer := pointers.get(call.id):
                 message = _in_canvas(control, call, message, pointer)
+            elif passed[call.id].count:  # another call would pass these values on again
+                message = _as_same_call(control, call, message)
             _send(control, socket, as_late(message, around))
             if message.id != call.id:
                 note(control, "sent again", [(call, f"as {message.id}")])
@@ -307,10 +311,13 @@ def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer)
     retries = control.store.traffic.retries
     if pointer.canvas == call.id:  # the canvas could not use its input, and starts again
         return structs.replace(message, canvas=retries.abandon_canvas(call.id))
-    retries.reopen([call.id])
-    return structs.replace(
-        message, id=call.id, replays="", attempt=call.attempt, canvas=pointer.text(), again=True
-    )
+    return structs.replace(_as_same_call(control, call, message), canvas=pointer.text())
+
+
+def _as_same_call(control: Control, call: Call, message: Message) -> Message:
+    """Reopen a failed call, and return a message that continues it."""
+    control.store.traffic.retries.reopen([call.id])
+    return structs.replace(message, id=call.id, replays="", attempt=call.attempt, again=True)
 
 
 def retriable(

@@ -17,6 +17,7 @@ def each(xs): yield from xs
 def price(x):
     assert x != 2 or os.environ.get("REPAIRED")
     return 10 * x
+def prices(xs): yield from map(price, xs)
 def sort(n, routes):
     routes["p.odd" if n % 2 else "p.even"] = True
     return n
@@ -298,3 +299,28 @@ def test_retried_calls_wait_for_room_in_a_full_queue(start, monkeypatch):
         flow.advance("1m")
         assert flow.results("p.price") == [20, 20, 20]
         assert failure_types(flow) == []
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_lists_that_divide_behind_their_generator_are_joined(start, seed):
+    sockets = {"each": "each", "fork": "same", "only_odd": "only_odd", "pair": "pair"}
+    plugs = ["each fork", "fork only_odd", "only_odd pair argument=a gather=p.each"]
+    with start(sockets, [*plugs, "fork pair argument=b gather=p.each"], seed) as flow:
+        flow.send("p.each", [2, 3])
+        assert flow.results("p.pair") == [[[3], [2, 3]]]
+        assert waiting(flow) == []
+
+
+def test_a_value_beside_a_generator_is_joined_once(start):
+    plugs = ["fork each", "each pair argument=b", "fork pair argument=a", "fork pair argument=b"]
+    with start({"fork": "same", "each": "each", "pair": "pair"}, plugs) as flow:
+        flow.send("p.fork", [1, 2])
+        assert sorted((b for _, b in flow.results("p.pair")), key=str) == [1, 2, [1, 2]]
+
+
+def test_a_stream_whose_failure_was_reported_continues_in_its_retry(start, monkeypatch):
+    sockets = {"prices": {"stream": True}, "all": "same", "alarm": "same"}
+    with start(sockets, ["prices all", "prices alarm on=error"]) as flow:
+        flow.send("p.prices", [1, 2, 3])
+        repair(flow, monkeypatch)
+        assert sorted(flow.results("p.all")) == [10, 20, 30]
