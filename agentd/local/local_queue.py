@@ -133,7 +133,9 @@ class LocalQueue:
     def ending(self) -> Ending:
         """Return the result of the run."""
         self.scheduler.run()
-        stopped = self._limit() if self.next_due < inf else ""
+        # The time limit may have interrupted the last call.
+        is_cut = self.next_due < inf or SystemClock.monotonic() >= self._end
+        stopped = self._limit() if is_cut else ""
         dead = self._broker.depth(name for name in self._broker.queues() if name.endswith(DEAD))
         return Ending(
             dead=sum(depth.ready for depth in dead.values()),

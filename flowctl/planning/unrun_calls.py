@@ -166,7 +166,7 @@ def _aftermath(
     if is_absence:
         held = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.held.items()}
         return Aftermath(
-            tickets.replace(held).pass_on(message, (), reason=reason_of(message)), [], False
+            tickets.holding(held).pass_on(message, (), reason=reason_of(message)), [], False
         )
     if unrun.failure.type == BY_USER.type:
         return after_cancellation(tickets, message, call)

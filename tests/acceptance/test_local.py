@@ -6,6 +6,7 @@ import codecs
 import json
 import os
 import pty
+import re
 import runpy
 import select
 import shutil
@@ -206,7 +207,9 @@ def outcome(control: Control, harvest: run_recipe.RunResults) -> dict[str, Any]:
     """Return everything of a run that does not depend on when and where it ran."""
     calls, _ = control.store.traffic.calls.page(CallFilter(run_id=harvest.run_id, limit=10_000))
     failures = [
-        (c.socket, c.attempt, c.failure.type, c.failure.message) for c in calls if c.failure
+        (c.socket, c.attempt, c.failure.type, re.sub("[0-9a-f]{32}", "ID", c.failure.message))
+        for c in calls
+        if c.failure
     ]
     return {
         "results": {

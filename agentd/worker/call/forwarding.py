@@ -78,7 +78,7 @@ def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterabl
         for key in map(id, pairing.values):
             held = tickets[key].held.items()
             parts.append(
-                tickets[key].replace({n: branch(own, given[key], uses[key]) for n, own in held})
+                tickets[key].holding({n: branch(own, given[key], uses[key]) for n, own in held})
             )
             given[key] += 1
         yield unite(parts)

@@ -158,7 +158,7 @@ def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:
     names = tickets.collectors.by_name
     late = {name: late_ticket(names[name], item.message.id) for name in tickets.held}
     own = item.route.tickets(item.message)
-    return own.replace(late | own.held)
+    return own.holding(late | own.held)
 
 
 def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:

@@ -444,7 +444,7 @@ def _route_cancellation(
     tickets = _unfinished_tickets(route, message, outcome)
     # In a cancelled run, each further absence would be cancelled, too.
     if message.content_type == ABSENT and outcome.gathers is None:
-        tickets = tickets.replace({})
+        tickets = tickets.holding({})
     after = after_cancellation(tickets, message, call)
     failure = failure_document(
         outcome.failure, message, route.socket.name, route.worker, outcome.input

@@ -101,7 +101,7 @@ class _Decision:
             for own in self._direct
             if own.name not in waiting
         ]
-        outgoing = self._tickets.replace(given).pass_on(self._message, [*self._reports, *absences])
+        outgoing = self._tickets.holding(given).pass_on(self._message, [*self._reports, *absences])
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
         records = [self._omission(own) for own in omitting]
         for gather in concerned:

@@ -150,7 +150,7 @@ class Tickets:
             if name in self.held and not is_late(self.held[name])
         ]
 
-    def replace(self, held: dict[str, Gather]) -> Tickets:
+    def holding(self, held: dict[str, Gather]) -> Tickets:
         """Return other tickets in the same scatters."""
         return Tickets(self.collectors, held, self.scatters)
 
@@ -163,7 +163,7 @@ class Tickets:
 
     def forked(self, joins: Iterable[Collector], fork: str) -> Tickets:
         """Return these tickets and one for each join, unless an earlier fork has issued it."""
-        return self.replace({join.name: issue(join, fork) for join in joins} | self.held)
+        return self.holding({join.name: issue(join, fork) for join in joins} | self.held)
 
     def at_position(
         self, call_id: str, socket_id: str, index: int, total: int, mark: str
@@ -172,7 +172,7 @@ class Tickets:
         held = {name: branch(ticket, index, total, mark) for name, ticket in self.held.items()}
         for gather in self.collectors.gathers_of(socket_id):
             held[gather.name] = issue(gather, call_id, index, total)
-        return self.replace(held)
+        return self.holding(held)
 
     def at_last_position(self, call_id: str, socket_id: str) -> Tickets:
         """Return the tickets of a stream that failed; see `at_stream_end`."""

@@ -108,11 +108,10 @@ def test_new_code_runs_beside_the_applied_one(
     assert done.code == exit_codes.DIFFERENT, done
     found = {s["socket"]: s for s in done.json["items"][0]["against"]["sockets"]}
     total = found["p.total"]
-    assert counts(total) == {"same": 4, "different": 1, "failing": 2, "fixed": 1, "untried": 1}
+    assert counts(total) == {"same": 4, "different": 1, "failing": 3, "fixed": 1}
     example = total["fields"][0]["examples"][0]
     assert (example["path"], example["before"], example["after"]) == ("amount", "14", "12")
     assert [group["name"] for group in total["failures"]] == ["killed", "result"]
-    assert "not recorded" in total["reasons"][0]["name"]
     assert "id" in total["varying"]
     assert total["duration"]["side_by_side"]
     assert [group["name"] for group in found["p.lines"]["fields"]] == ["(yielded)[].line"]
@@ -135,7 +134,7 @@ def test_files_edited_in_place_are_compared_with_records(
         comparison = flow.plan_against(recipe, "1h")
     found = {socket.socket: socket for socket in comparison.sockets}
     assert not comparison.passed
-    assert (found["p.total"].same, found["p.total"].still_failing) == (7, 1)
+    assert (found["p.total"].same, found["p.total"].still_failing) == (8, 1)
     assert (found["p.lines"].same, found["p.lines"].different) == (1, 1)
     assert found["p.blob"].same == 1
     assert found["p.total"].against_records == "the applied files are not stored"
