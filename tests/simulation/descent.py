@@ -137,7 +137,7 @@ def pair(
     join: Node, fork: Step, arrived: dict[str, list[Message]]
 ) -> tuple[list[dict[str, Message]], list[Message]]:
     """Return the calls of a join whose fork is complete, and the values that fail as `incomplete`."""
-    if any(name not in arrived for name in join.parameters if name not in join.optional):
+    if not arrived or set(join.parameters) - set(join.optional) - arrived.keys():
         return [], []
     single: dict[str, Message] = {}
     several: dict[str, dict[tuple[Any, ...], list[Message]]] = {}

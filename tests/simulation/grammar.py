@@ -201,7 +201,7 @@ class _Shapes:
             keys["wait"] = "all"
             branches = [own if len(own) == 1 else self._task(own) for own in branches]
         elif self._chance(0.2):
-            optional = names[-1:]
+            optional = names if self._chance(0.3) else names[-1:]
         ends = [
             replace(end, argument=name)
             for name, own in zip(names, branches, strict=True)

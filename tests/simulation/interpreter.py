@@ -366,6 +366,10 @@ class Interpreter:
             raise Unspecified("a failed gather both holds back others and is handled there")
         if errors and any(lost is None for _, lost in gather.verdicts):
             self._open_retry = "a retry of a gather that cannot become complete"
+        for outer in self._gathers_behind(gather.node, call.descent):
+            for verdict, lost in gather.verdicts if outer is not gather else ():
+                if verdict == "fail" and (not lost or outer.plug.keys.get("on_failure") == "fail"):
+                    outer.verdicts.append((verdict, lost))
         self._expected.failures[gather.node.name, "incomplete"] += 1
         self._send(call, "error", _description("incomplete", {}), FAILED)
 
@@ -424,7 +428,7 @@ class Interpreter:
         counts = [len(arrived.get(name, ())) for name in required]
         if any(name in arrived for name in node.optional):
             raise Unspecified("an optional value races with the required ones")
-        if not min(counts):
+        if not min(counts, default=0):
             return
         if is_latest:
             self._open_retry = "a retry that may reach a join of the latest values"

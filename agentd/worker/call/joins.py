@@ -79,7 +79,10 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     if found := _own_ticket(item, arguments):
         return _collected_arrival(item, *found, arguments)
     if gathers := _gathers(item):
-        raise Malformed(f"the message does not descend from {gathers}, which this plug gathers")
+        raise Malformed(
+            f"the message does not descend from {gathers}, which this plug gathers"
+            " (only values that it yields do)"
+        )
     argument, message = _argument(item), item.message
     rule, needed = item.route.socket.spec.join, item.route.waits or needs(arguments)
     if rule.field and not argument:
@@ -205,9 +208,8 @@ def _own_ticket(
 
 
 def _has_all_plugs(route: CallRoute, arguments: Sequence[Argument]) -> bool:
-    """Return whether a function has required arguments, and plugs fill all of them."""
-    needed = needs(arguments)
-    return bool(route.waits) or (bool(needed) and route.plugged.issuperset(needed))
+    """Return whether plugs fill all required arguments of a function."""
+    return bool(route.waits) or route.plugged.issuperset(needs(arguments))
 
 
 def _collected_arrival(

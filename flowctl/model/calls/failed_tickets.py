@@ -104,11 +104,21 @@ class _Decision:
         outgoing = self._tickets.holding(given).pass_on(self._message, [*self._reports, *absences])
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
         records = [self._omission(own) for own in omitting]
-        for gather in concerned:
-            if gather.name in waiting and (self._is_final or gather.on_failure is OnFailure.FAIL):
-                outgoing.append(notice := self._notice(gather))
-                records.append(self._record(notice.message, gather, CallStatus.QUEUED))
+        for gather in self._failing(waiting):
+            outgoing.append(notice := self._notice(gather))
+            records.append(self._record(notice.message, gather, CallStatus.QUEUED))
         return Aftermath(outgoing, records, bool(waiting))
+
+    def _failing(self, waiting: set[str]) -> list[Collector]:
+        """Return the gathers that fail with the call, or with an inner gather that does."""
+        names = {own.name for own in self._direct}
+        failing = []
+        for own in self._open:  # the nearest first
+            fails = own.generator and (self._is_final or own.on_failure is OnFailure.FAIL)
+            if fails and own.name in names and own.name in waiting:
+                failing.append(own)
+                names |= self._collectors.nearest(own.socket, self._gathers)
+        return failing
 
     def _find_direct(self) -> list[Collector]:
         """Return the open collectors that the call reaches without passing a gather."""
@@ -170,9 +180,12 @@ class _Decision:
     def _notice(self, gather: Collector) -> Outgoing:
         call_id = notice_id(gather.name, self._tickets.held[gather.name])
         behind = [own for own in self._tickets.awaiting() if own.name in self._behind(gather)]
+        remedy = (
+            f"; flowctl cancel --run {self._call.run_id} ends the others" if self._is_final else ""
+        )
         message = self._message.child(
             call_id,
-            notice_value(f"a value is missing: {self._cause()}"),
+            notice_value(f"a value is missing: {self._cause()}{remedy}"),
             plug=gather.name,
             hops=self._message.hops,
             gathers=tuple(late_ticket(own, call_id) for own in behind),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
 from flowctl.model.networks.embedding import declared_spec, owner
@@ -13,7 +13,7 @@ from flowctl.recipe.load.wiring import reach
 
 def default_warnings(spec: NetworkSpec) -> list[str]:
     """Return the warnings about gathers, then those about joins; each names its place and the remedy."""
-    return [*_gather_warnings(spec), *_join_warnings(spec)]
+    return [*_gather_warnings(spec), *_list_warnings(spec), *_join_warnings(spec)]
 
 
 def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:
@@ -34,6 +34,22 @@ def _gather_warning(plug: PlugSpec, place: str) -> str:
         f"plug {plug_name(plug)} gathers without `on_failure`: if a value fails, {plug.target} "
         f"runs with the others; add `on_failure: wait` (or `fail`, `omit`) {place}"
     )
+
+
+def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
+    """Yield a warning for each input that gets several lists of one generator, which looks like one list."""
+    waiting = {f"{p.name}.{s.name}" for p in spec.processors for s in p.sockets if s.wait_all}
+    lists = Counter(
+        (plug.gather, plug.target, plug.argument)
+        for plug in declared_spec(spec).plugs
+        if plug.gather and plug.target not in waiting
+    )
+    for (generator, target, _), count in lists.items():
+        if count > 1:
+            yield (
+                f"{count} plugs gather {generator} into {target}, which runs once for each of their "
+                "lists; for one list, plug their sources into one socket, and gather behind it"
+            )
 
 
 def _join_warnings(spec: NetworkSpec) -> Iterator[str]:

@@ -25,6 +25,8 @@ def only_odd(n):
     if n % 2: yield n
 def pair(a, b): return [a, b]
 def optional(a, b=None): return [a, b]
+def all_optional(a=None, b=None): return {"a": a, "b": b}
+def any_named(**values): return values
 def fallback(failure): return -failure["input"]
 """
 SEEDS = [None, 1, 2]
@@ -324,3 +326,24 @@ def test_a_stream_whose_failure_was_reported_continues_in_its_retry(start, monke
         flow.send("p.prices", [1, 2, 3])
         repair(flow, monkeypatch)
         assert sorted(flow.results("p.all")) == [10, 20, 30]
+
+
+@pytest.mark.parametrize("task", ["all_optional", "any_named"])
+def test_a_join_without_required_arguments_runs_once(start, task):
+    plugs = ["fork price", "price pair argument=a", "fork pair argument=b"]
+    with start({"fork": "same", "price": "price", "pair": task}, plugs) as flow:
+        flow.send("p.fork", 1)
+        assert flow.results("p.pair") == [{"a": 10, "b": 1}]
+
+
+def test_a_gather_fails_with_the_gather_inside_it(start, monkeypatch):
+    sockets = {"each": "each", "inner": "each", "price": "price"}
+    sockets |= dict.fromkeys(("row", "all", "alarm"), "same")
+    plugs = ["each inner", "inner price", "price row gather=p.inner on_failure=fail"]
+    plugs += ["row all gather=p.each on_failure=fail", "all alarm on=error"]
+    with start(sockets, plugs) as flow:
+        flow.send("p.each", [[1, 2], [3]])
+        assert [report["type"] for report in flow.results("p.alarm")] == ["incomplete"]
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == [[[10, 20], [30]]]
+        assert failure_types(flow) == ["superseded"]
