@@ -24,7 +24,6 @@ from flowctl.model.networks.flow import Argument, Plug, ProcessorSpec, Socket
 from flowctl.model.networks.naming import leaves_network, named_target
 from flowctl.model.networks.nodes import (
     CANVASES,
-    SOURCELESS,
     UNMATCHED,
     Inline,
     InlineKind,
@@ -43,14 +42,7 @@ class BuiltinProcessors:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self.concerns: frozenset[str] = frozenset()
-        """The sockets whose calls must be passed to `answer`."""
         self._tables: dict[str, bytes] = {}
-
-    def assign(self, processor: ProcessorSpec, sockets: Sequence[Socket]) -> None:
-        """Set the processor and its sockets."""
-        has_no_code = processor.type in SOURCELESS
-        self.concerns = frozenset(s.name for s in sockets if has_no_code or s.spec.schemas)
 
     def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
         """Return the outcome of a call that needs no executor, or how it waits for a person; else None."""

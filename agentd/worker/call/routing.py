@@ -44,7 +44,7 @@ from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target, target_place
-from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
+from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
 from flowctl.portable.references import full_size
@@ -131,6 +131,11 @@ class CallRoute:
     """The arguments of the socket that plugs fill."""
     linked: frozenset[str] = frozenset()
     """The arguments that plugs of other networks fill, if the socket joins by a field."""
+
+    @cached_property
+    def is_builtin(self) -> bool:
+        """Whether the worker checks or answers its calls, also after their socket was removed."""
+        return self.processor.spec.type in SOURCELESS or bool(self.socket.spec.schemas)
 
     @cached_property
     def delayed_targets(self) -> dict[str, str]:

@@ -186,7 +186,7 @@ def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
             return Action.FETCH
         if isinstance(call.fetched, Failure):
             return admission.fail(call.fetched)
-    if call.route.socket.name in admission.builtin.concerns and (
+    if call.route.is_builtin and (
         outcome := admission.builtin.answer(call, admission.arguments(call))
     ):
         return outcome
@@ -328,7 +328,6 @@ class Admission:
         is_joined = any(socket.spec.join.field for socket in assignment.sockets)
         is_delayed = any(plug.spec.delay.until for plug in assignment.inbound)
         self._has_paths = self.has_partitions or bool(self._tag_paths) or is_joined or is_delayed
-        self.builtin.assign(assignment.processor.spec, assignment.sockets)
         before, workers = (self.rate, self.socket_rates), assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
         self.socket_rates = {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -209,3 +210,10 @@ def test_an_expired_retry_fetches_the_other_values_of_its_join(admission: Admiss
     decisions = admission.admit([first, retry], 0.0)
     assert [call for call, _ in decisions.refused] == [first]
     assert [call for call, _ in decisions.arrivals] == [retry]
+
+
+def test_a_call_of_a_removed_socket_is_still_checked_by_its_schema(admission, executors) -> None:
+    checked = socket("parse.gone", schemas={"": '{"type": "string"}'})
+    call = item(replace(route(), socket=checked), CallState.RECEIVED, body=b"1")
+    ((_, outcome),) = admission.admit([call], 0.0).ended
+    assert (outcome.failure.type, executors.started) == ("schema", [])
