@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import multiprocessing
 import os
+import shutil
 import sys
 import tempfile
 import time
@@ -73,6 +74,8 @@ def _run_locally(options: argparse.Namespace) -> bool:
 
 def _run_on_daemons(name: str, options: argparse.Namespace) -> bool:
     seeds = range(options.first, options.first + -(-options.daemons // len(PAIRS)))
+    home = Path(tempfile.mkdtemp(prefix="simulation-"))
+    print(f"{name}: logs and ledgers are in {home}, and stay if a flow fails", flush=True)
     with ExitStack() as stack:
         urls = {}
         if name == "servers":
@@ -81,13 +84,15 @@ def _run_on_daemons(name: str, options: argparse.Namespace) -> bool:
             rabbit.start()
             postgres.start()
             urls = {"broker": rabbit.url, "state": postgres.database()}
-        home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         cluster = stack.enter_context(daemons.running_cluster(home, **urls))
         outcomes = daemons.simulate(cluster, list(map(draw, seeds)))
         found = _collect(name, outcomes, keep_going=options.keep_going)
     for text in report.groups(report.to_shrink(found, options.shrink), is_local=False):
         print(text, flush=True)
-    return any(outcome.violations for outcome in found)
+    has_failed = any(outcome.violations for outcome in found)
+    if not has_failed:
+        shutil.rmtree(home)
+    return has_failed
 
 
 if __name__ == "__main__":

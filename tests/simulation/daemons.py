@@ -26,7 +26,7 @@ ROUND = 25
 """Flows that run at the same time."""
 _QUIET = 4.0
 """Seconds without any work after which flows are at rest; the scheduler passes on decisions and timers within one."""
-_PAUSE = 0.3
+_PAUSE = 0.7
 
 
 @contextmanager
@@ -98,7 +98,7 @@ class _ClusterRuntime:
         return any([trial.act() for trial in trials])  # noqa: C419 - all must act
 
     def come_to_rest(self, trials: Sequence[Trial]) -> None:
-        deadline = time.monotonic() + 2 * TIMEOUT
+        deadline = time.monotonic() + TIMEOUT
         busy_at = time.monotonic()
         size = 0
         while time.monotonic() - busy_at < _QUIET:
