@@ -330,7 +330,7 @@ class Interpreter:
     def _arrive_at_gather(self, plug: Plug, message: Message) -> None:
         steps = [step for step in message.descent if step.call.node.name == plug.gather]
         if not steps:
-            if self._flow.leaving(plug.target, "error") or self._flow.reach([plug]) != {plug}:
+            if plug.argument or self._flow.leaving(plug.target):
                 raise Unspecified("what follows a malformed value at a gather")
             self._expected.failures[plug.target, "malformed"] += 1
             self._expected.has_losses = True
@@ -518,7 +518,9 @@ class Interpreter:
         """Return the gathers that would omit a value, but lead to a gather or join that waits for it."""
         waiting = set()
         for own in (own for own, verdict in verdicts.items() if verdict in ("wait", "fail")):
-            waiting |= self._forks.ends_behind(own.plug, descent) if own.plug else {own.node.name}
+            waiting |= set() if own.plug else {own.node.name}
+            for plug in [own.plug] if own.plug else self._flow.leaving(own.node.name):
+                waiting |= self._forks.ends_behind(plug, descent)
         omitting = [gather for gather, verdict in verdicts.items() if verdict == "omit"]
         return [own for own in omitting if self._forks.ends_behind(own.plug, descent) & waiting]
 

@@ -413,6 +413,8 @@ def _route_failure(
     sent = after.outgoing
     if is_dead or after.is_awaited:
         letter = _with_joined_tickets(route, message, outcome.gathers)
+        if not is_part(route, message):
+            letter = after.for_retry(letter)
         sent.append(_dead(dead_queue(route.socket.queue), route.queue, letter, failure))
     event = call_event(call, "failed", _summary(failure), outcome.finished_at)
     return Finished(

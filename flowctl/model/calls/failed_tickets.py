@@ -35,6 +35,14 @@ class Aftermath(NamedTuple):
     """For `Finished.sent`: of the notices in `outgoing`, and of the values that are omitted."""
     is_awaited: bool
     """Whether a gather or join waits for its retry."""
+    released: Sequence[Collector] = ()
+    """The gathers and joins that have got its tickets, and do not wait."""
+
+    def for_retry(self, letter: Message) -> Message:
+        """Return a dead letter whose outputs are late where nothing waits for them."""
+        late = {own.name: late_ticket(own, letter.id) for own in self.released}
+        gathers = tuple(late.get(entry.collector, entry) for entry in letter.gathers)
+        return structs.replace(letter, gathers=gathers)
 
     @property
     def outputs(self) -> int:
@@ -107,7 +115,8 @@ class _Decision:
         for gather in self._failing(waiting):
             outgoing.append(notice := self._notice(gather))
             records.append(self._record(notice.message, gather, CallStatus.QUEUED))
-        return Aftermath(outgoing, records, bool(waiting))
+        released = [own for own in self._tickets.awaiting() if own.name not in waiting]
+        return Aftermath(outgoing, records, bool(waiting), released)
 
     def _failing(self, waiting: set[str]) -> list[Collector]:
         """Return the gathers that fail with the call, or with an inner gather that does."""
