@@ -526,9 +526,8 @@ class Worker:
         waiting = self._admission.waiting
         self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
         windows = {CALLS: self._prefetch, GATHERS: 0 if idle or self._is_crowded else MAX_GATHERED}
-        for socket in mine.sockets if mine else ():
-            if socket.spec.rate or socket.spec.batch:
-                windows[socket.name] = self._socket_window(socket.name, running, most)
+        for socket in self._triage.separate:
+            windows[socket] = self._socket_window(socket, running, most)
         self._set_windows(windows, accepts=not idle)
         self._admission.backlogs.set_prefetch(self._prefetch)
         # A low call may wait for longer than a broker waits for its acknowledgement.

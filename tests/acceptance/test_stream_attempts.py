@@ -16,7 +16,7 @@ from flowctl import Flow
 from flowctl.errors import CallFailed, TimedOut
 from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, until
-from tests.network_driver import STEPS, Stage
+from tests.network_driver import STEPS, Stage, stage
 
 CODE = (
     STEPS
@@ -215,3 +215,16 @@ def test_held_calls_fill_the_max_length_of_their_plug(net: Stage, flow: Flow) ->
     assert held() <= 150
     handle.cancel()
     net.command("queue", "purge", "bounded", "--for-good", "-y")
+
+
+def test_a_worker_empties_the_full_queue_that_its_own_calls_wait_for(net: Stage) -> None:
+    with stage(net.cluster, "short") as own:
+        sockets = {"sockets": dict.fromkeys(("first", "second", "third"), "step")}
+        plugs = [
+            {"from": source, "to": target, "queue": {"max_length": 1}}
+            for source, target in (("p.first", "p.second"), ("p.second", "p.third"))
+        ]
+        own.apply({"p": own.code_processor(STEPS) | sockets}, plugs)
+        own.send("p.first", range(40))
+        own.wait_for_finished("p.third", 40)
+        assert len(own.executions()) == 120

@@ -126,6 +126,8 @@ class CallRoute:
     """For messages that have none."""
     rank: int = 1
     """That of the priority for which its queue, or this part of it, is; see `rank_of`."""
+    has_lane: bool = False
+    """Whether the calls of its socket have a separate prefetch."""
 
     plugged: frozenset[str] = frozenset()
     """The arguments of the socket that plugs fill."""

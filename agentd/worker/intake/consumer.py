@@ -1,8 +1,9 @@
-"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for each socket with a rate or batches.
+"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for some sockets.
 
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
 long calls, a worker would receive them one at a time. The calls that wait for the rate of their
 socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of the prefetch.
+Calls that wait for room in a queue with `max_length` would fill it, too, and keep the worker from emptying that queue.
 Each lane has further ones for high and low priorities, with the same prefetch.
 """
 

@@ -64,9 +64,12 @@ class Triage:
         self._has_accounts = has_accounts
         self.routes: dict[str, CallRoute] = {}
         """By the queue, or the part of one, that is consumed."""
+        self.separate: frozenset[str] = frozenset()
+        """The sockets with a separate lane."""
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment."""
+        self.separate = _sockets_with_lanes(assignment)
         sockets = {socket.name: socket for socket in assignment.sockets}
         routes = {s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()}
         for plug in assignment.inbound:
@@ -164,6 +167,7 @@ class Triage:
             queues=assignment.queues,
             priority=(priority := socket.default_priority(inbound)),
             rank=rank_of(priority),
+            has_lane=socket.name in self.separate,
         )
 
 
@@ -171,7 +175,17 @@ def lane_of(route: CallRoute) -> str:
     """Return the lane of a queue, apart from its priority."""
     if route.inbound and route.inbound.spec.gather:
         return GATHERS
-    return route.socket.name if route.socket.spec.rate or route.socket.spec.batch else CALLS
+    return route.socket.name if route.has_lane else CALLS
+
+
+def _sockets_with_lanes(assignment: Assignment) -> frozenset[str]:
+    """Return the names of the sockets that have a separate lane."""
+    sockets = assignment.sockets
+    names = {own.name for own in sockets if own.spec.rate or own.spec.batch}
+    if len(sockets) > 1:
+        names |= {own.name for own in sockets if own.spec.queue.max_length}
+        names |= {plug.spec.target for plug in assignment.inbound if plug.spec.queue.max_length}
+    return frozenset(names)
 
 
 def _waits(assignment: Assignment, socket: Socket) -> tuple[str, ...]:
