@@ -84,6 +84,9 @@ class Emitter:
         self._offered, self._call = offered, call
         self._is_stream = "credits" in call
         self._credits = Credits(wire, call["credits"]) if call.get("credits") else None
+        self._taken: frozenset[str] | None = None
+        """The routes of the values that a stream has sent, if `_has_routed`; None for all plugs."""
+        self._has_routed = False
 
     def exhaust(self, generator: Any) -> Any:
         """Send every value that a generator yields; return what it returns."""
@@ -130,6 +133,8 @@ class Emitter:
             result, routes = result.result, list(result.plugs)
         for name in routes or ():
             self._check(name)
+        if self._has_routed:
+            self._keep_routes(routes)
         content_type, body = write_value(result, self._limit, self._call)
         return Outcome(content_type, body, generator, routes)
 
@@ -137,9 +142,26 @@ class Emitter:
         self._empty_plugs()
         if "output" in self._offered:
             self._offered["output"].show()
+        return self._chosen()
+
+    def _chosen(self) -> list[str] | None:
         if "routes" not in self._offered:
             return None
         return [name for name, on in self._offered["routes"].items() if on]
+
+    def _keep_routes(self, routes: list[str] | None) -> None:
+        """Refuse other routes than a stream began with: the routes of a generator apply to all its values."""
+        chosen = None if routes is None else frozenset(routes)
+        if not self._has_routed:
+            for name in routes or ():
+                self._check(name)
+            self._taken, self._has_routed = chosen, True
+        elif chosen != self._taken:
+            raise Fault(
+                "output",
+                "the routes of a stream changed after its first value; set `routes` before"
+                " the first `yield`, or yield `Route(value, plugs=[NAME])`",
+            )
 
     def _yield(self, value: Any) -> None:
         self._empty_plugs()
@@ -156,10 +178,15 @@ class Emitter:
             self._send(plugs.pop(name), name)
 
     def _send(self, value: Any, plug: str | None) -> None:
+        routes = None
         if plug is not None:
             self._check(plug)
+        elif self._is_stream:
+            self._keep_routes(routes := self._chosen())
         content_type, body = write_value(value, self._limit, self._call)
         head = {"id": self._id, "plug": plug, "content_type": content_type}
+        if routes is not None:
+            head["routes"] = routes
         if self._credits and self._credits.spend(len(body) + LARGE * has_files(body)):
             head["credit"] = 1
         self._wire.send(YIELD, encode(head), body)

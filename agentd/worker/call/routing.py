@@ -38,7 +38,7 @@ from flowctl.model.calls.plug_messages import (
     over_plug,
     with_whole_input,
 )
-from flowctl.model.calls.scatters import Scatter, send_once
+from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
 from flowctl.model.calls.tickets import ABSENT, Tickets, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
@@ -57,6 +57,8 @@ class CallOutput(Value, frozen=True):
     """One value that a call sends; only to the plug `plug` if that is set."""
 
     plug: str | None = None
+    routes: list[str] | None = None
+    """Those that a stream has chosen; for other calls see `CallEnd.routes`."""
 
 
 class CallEnd(msgspec.Struct):
@@ -298,7 +300,8 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     if not outcome.scatter:
         return send_once(tickets, message, [sent for some in by_output for sent in some])
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
-    is_directed = any(output.plug for output in outputs)
+    forking = forking_plugs(route.collectors, route.socket.id, chosen)
+    is_directed = any(own.plug and accepts(plug, own, None) for plug in forking for own in outputs)
     scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
     found = [
         sent

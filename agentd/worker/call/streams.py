@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from agentd.worker.call.routing import CallOutput
 from flowctl.model.calls.commits import Passed
+from flowctl.model.calls.messages import Failure
 from flowctl.portable.references import MARK, ids_in
 
 CREDITS = 4
@@ -37,7 +38,9 @@ class Progress(NamedTuple):
     checksum: bytes = b""
     """That of these values."""
     has_diverged: bool = False
-    """They differ from those that have left; no further value leaves."""
+    """They differ from those that have left, or one is refused; no further value leaves."""
+    refusal: Failure | None = None
+    """Why a value is refused."""
 
     def after(self, value: StreamValue, contents: Mapping[str, str]) -> Progress:
         """Return the progress after a value; `contents` has the checksums of stored values."""
@@ -56,7 +59,8 @@ def _checksum(before: bytes, value: CallOutput, contents: Mapping[str, str]) -> 
     body = value.body
     for value_id in ids_in(body):  # each attempt draws other IDs
         body = body.replace(value_id.encode(), contents.get(value_id, value_id).encode())
-    head = f"{value.content_type} {value.plug or ''}\n".encode()
+    routes = "" if value.routes is None else sorted(value.routes)
+    head = f"{value.content_type} {value.plug or ''}{routes}\n".encode()
     return hashlib.blake2b(before + head + body, digest_size=16).hexdigest().encode()
 
 
@@ -93,7 +97,7 @@ class Stream:
 
     @property
     def has_diverged(self) -> bool:
-        """Whether it has yielded other values than those that have left."""
+        """Whether it has yielded other values than those that have left, or one that is refused."""
         return self.progress is not None and self.progress.has_diverged
 
     def restart(self) -> None:

@@ -75,6 +75,9 @@ class _Taken(NamedTuple):
         start, sent = progress.passed.count, self.stream.sent
         for value in self.values:
             is_fresh = value.position >= progress.passed.count
+            refusal = self.plugs.refusal(value.output) if is_fresh else None
+            if refusal and not progress.has_diverged:
+                progress = progress._replace(has_diverged=True, refusal=refusal)
             progress = progress.after(value, self.stream.contents)
             if progress.has_diverged:
                 break
@@ -169,7 +172,8 @@ def _make_stream(control: Control, commit: Commit) -> None:
     assert commit.outcome is not None
     stream = Stream()
     for output in () if commit.outcome.failure else commit.outcome.outputs or ():
-        stream.add(output, ends_portion=False, now=0.0)
+        routes = None if output.plug else commit.outcome.routes
+        stream.add(structs.replace(output, routes=routes), ends_portion=False, now=0.0)
     for value_id in stream.unstored:
         stream.contents[value_id] = stored_checksum(control, value_id, commit.item.message.id)
     stream.unstored.clear()
@@ -188,7 +192,7 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     total = stream.progress.passed.count
     is_short = commit.finished.call.status is CallStatus.FINISHED and stream.added < total
     if stream.has_diverged or is_short:
-        _fail_diverged(commit, total)
+        _fail(commit, stream.progress.refusal or _divergence(total))
     finished = commit.finished
     finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:
@@ -200,15 +204,19 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
 
 
-def _fail_diverged(commit: Commit, count: int) -> None:
-    assert commit.outcome is not None
+def _divergence(count: int) -> Failure:
     text = (
         f"an earlier attempt has passed on {plural(count, 'value')}, and this attempt did not begin"
         " with the same; `flowctl replay` starts again as a new run"
     )
+    return Failure(type=DIVERGED, message=text)
+
+
+def _fail(commit: Commit, failure: Failure) -> None:
+    assert commit.outcome is not None
     outcome = structs.replace(
-        commit.outcome, failure=Failure(type=DIVERGED, message=text), sends=(), retry=None, is_requeued=False
-    )  # fmt: skip
+        commit.outcome, failure=failure, sends=(), retry=None, is_requeued=False
+    )
     commit.finished = commit_of(commit.item, outcome).finished
 
 

@@ -36,7 +36,10 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
         stream, omitted = str(frame.head.get("stream", "stdout")), frame.head.get("dropped") or 0
         take_output(item, stream, frame.body.decode(errors="replace"), omitted)
     elif frame.kind is Kind.YIELD:
-        output = CallOutput(frame.body, str(frame.head["content_type"]), frame.head.get("plug"))
+        head = frame.head
+        output = CallOutput(
+            frame.body, str(head["content_type"]), head.get("plug"), head.get("routes")
+        )
         if item.stream:
             item.stream.add(output, ends_portion="credit" in frame.head, now=clock.monotonic())
         else:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tickets import Reason, Tickets, generator_mark
+from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 
 
@@ -13,6 +14,14 @@ def send_once(tickets: Tickets, sender: Message, sent: Sequence[Outgoing]) -> li
     """Return the messages of a call that is no generator with their tickets, and its absences."""
     joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
     return tickets.forked(joins, sender.id).pass_on(sender, sent) + tickets.return_surplus(sender)
+
+
+def forking_plugs(collectors: Collectors, socket_id: str, plugs: Sequence[Plug]) -> list[Plug]:
+    """Return those plugs of a generator that lead to a join for which each of its positions is a fork."""
+    whole = collectors.joins_of_lists(collectors.gathers_of(socket_id))
+    forked = collectors.forked_joins([plug.queue for plug in plugs])
+    names = {join.name for join in forked if join not in whole}
+    return [plug for plug in plugs if not names.isdisjoint(collectors.reach(plug.queue))]
 
 
 class Scatter:
@@ -27,7 +36,7 @@ class Scatter:
         *,
         is_directed: bool = False,
     ) -> None:
-        """`plugs` are those that it may use; if it `is_directed`, single values have chosen among them."""
+        """`plugs` are those that it may use; if it `is_directed`, a value has chosen one of its `forking_plugs`."""
         collectors = tickets.collectors
         self._given, self._sender, self._socket_id = tickets, sender, socket_id
         self._mark = "" if is_directed else generator_mark(socket_id)
