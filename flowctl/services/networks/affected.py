@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import suppress
 
 from flowctl.errors import BrokerUnavailable, Conflict, Refused
@@ -15,12 +16,46 @@ from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import renames
 from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents, queues
+from flowctl.text.formatting import plural
 
 
 def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
     names = abandoned_queues(_with_copies(control, changes), target)
     return queues.count_waiting(control, names) if names else {}
+
+
+def join_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each join or gather whose waiting values these changes concern."""
+    joins = control.store.traffic.joins
+    for change in changes.changes:
+        before, after = change.before, change.after
+        if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
+            if _rule(before) == _rule(after):
+                continue
+            socket = _present_queue(changes, f"{changes.network}.{change.name}")
+            if count := sum(pile.count for pile in joins.piles(socket=socket)):
+                yield (
+                    f"the join of {change.name} gets another rule while it holds"
+                    f" {plural(count, 'value')}; values of runs that have begun may stay unpaired,"
+                    " or be paired with those of other runs (see `flowctl ls joins`)"
+                )
+        elif isinstance(before, PlugSpec) and before.gather:
+            if isinstance(after, PlugSpec) and after.gather:
+                continue
+            socket = _present_queue(changes, f"{changes.network}.{before.target}")
+            keys = [gathering.key for gathering in joins.gatherings(socket=socket)]
+            if count := sum(key.startswith(f"{change.name}:") for key in keys):
+                yield (
+                    f"{change.name} stops gathering while it holds {plural(count, 'incomplete list')};"
+                    f" the values are cancelled, unless a new plug gathers {before.gather} into"
+                    f" {before.target} (see `flowctl ls joins`)"
+                )
+
+
+def _rule(socket: SocketSpec) -> tuple[object, ...]:
+    """Return what decides which values of a join belong together."""
+    return socket.wait_all, socket.join.mode, socket.join.by, socket.join.follows_forks
 
 
 def _with_copies(control: Control, changes: Changes) -> Changes:

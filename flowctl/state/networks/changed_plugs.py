@@ -10,20 +10,21 @@ from peewee import SQL, Case, fn
 from flowctl.errors import Refused
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
-from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import with_new_argument
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import count, update
+from flowctl.state.db.rows import count, delete, select, update
 from flowctl.state.db.tables import PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     IS_UNRUN,
     CallRow,
     FiringRow,
+    GatheringRow,
     HeldCallRow,
     SlotRow,
 )
@@ -36,8 +37,10 @@ _OPEN: dict[str, Any] = {"finished_at": None, "failure": None, "error": ""}
 
 def update_waiting_calls(database: Database, changes: Changes) -> None:
     """Let values follow their plug, end those that lost it, and reopen calls whose socket or plug is back."""
-    protect_approvals(database, changes)
+    _protect_approvals(database, changes)
+    _follow_targets(database, changes)
     _follow_arguments(database, changes)
+    _follow_zip(database, changes)
     for change in changes.of("plug"):
         before, after = (
             isinstance(spec, PlugSpec) and spec.gather for spec in (change.before, change.after)
@@ -59,7 +62,7 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
         )
 
 
-def protect_approvals(database: Database, changes: Changes) -> None:
+def _protect_approvals(database: Database, changes: Changes) -> None:
     """Refuse another type for an approval at which calls wait: they would wait for ever, or run although rejected."""
     for change in changes.of("processor", "update"):
         before, after = (
@@ -92,6 +95,51 @@ def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bo
         status=CallStatus.CANCELLED, finished_at=database.clock.now(), failure=_NO_PLUG,
         error=f"{_NO_PLUG.type}: {_NO_PLUG.message}",
     )  # fmt: skip
+
+
+def _follow_targets(database: Database, changes: Changes) -> None:
+    """Move the values that a plug has gathered to its new target, where the others will arrive."""
+    for change in changes.of("plug", "update"):
+        before, after = change.before, change.after
+        if not (isinstance(before, PlugSpec) and isinstance(after, PlugSpec)):
+            continue
+        if before.target == after.target:
+            continue
+        old, new = (f"{changes.network}.{spec.target}" for spec in (before, after))
+        values, counts = (
+            [table.socket == old, _begins(table.key, f"{change.name}:")]
+            for table in (SlotRow, GatheringRow)
+        )
+        holds_value = CallRow.id.in_(SlotRow.select(SlotRow.call_id).where(*values))
+        update(database, CallRow, [holds_value], socket=after.target)
+        update(database, SlotRow, values, socket=new)
+        # After an earlier move, a worker that did not know of it yet may have counted there.
+        is_moved = GatheringRow.key.in_(GatheringRow.select(GatheringRow.key).where(*counts))
+        delete(database, GatheringRow, GatheringRow.socket == new, is_moved)
+        update(database, GatheringRow, counts, socket=new)
+
+
+def _begins(column: Any, prefix: str) -> Any:
+    """Return the condition that a column begins with a text; `startswith` ignores the case."""
+    return fn.SUBSTR(column, 1, len(prefix)) == prefix
+
+
+def _follow_zip(database: Database, changes: Changes) -> None:
+    """Let the values of forks wait in the order of arrival if their join now pairs by that."""
+    for change in changes.of("socket", "update"):
+        before, after = change.before, change.after
+        if not (isinstance(before, SocketSpec) and isinstance(after, SocketSpec)):
+            continue
+        if not (before.join.follows_forks and after.join.by_arrival):
+            continue
+        socket = f"{changes.network}.{change.name}"
+        counts = GatheringRow.socket == socket, GatheringRow.key.endswith("/")
+        forks = [key[:-1] for (key,) in select(database, [GatheringRow.key], *counts)]
+        absences = select(database, [SlotRow.key], SlotRow.socket == socket, SlotRow.argument == "")
+        # `zip` does not collect absences, and the other values of such a fork have no partner.
+        for key in sorted(set(forks) - {key for (key,) in absences}):
+            update(database, SlotRow, [SlotRow.socket == socket, SlotRow.key == key], key="")
+            delete(database, GatheringRow, counts[0], _begins(GatheringRow.key, f"{key}/"))
 
 
 def _follow_arguments(database: Database, changes: Changes) -> None:

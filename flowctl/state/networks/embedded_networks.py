@@ -24,7 +24,7 @@ from flowctl.state.db.rows import bump_revision, exactly, record, select, update
 from flowctl.state.db.tables import NetworkRow, ProcessorRow
 from flowctl.state.networks import flow_queries, network_links
 from flowctl.state.networks.apply_changes import carry_out
-from flowctl.state.networks.changed_plugs import protect_approvals
+from flowctl.state.networks.changed_plugs import update_waiting_calls
 from flowctl.state.networks.locks import locks
 
 _SPEC = ProcessorRow.spec.cast("TEXT")
@@ -116,7 +116,7 @@ def renew_copies(database: Database, user: str, changes: Changes | None = None) 
         record(database, "plug", old, "renaming", new, user)  # the scheduler moves their messages
     for change in further.changes:
         carry_out(database, user, change)
-    protect_approvals(database, further)
+    update_waiting_calls(database, further)
     network_links.check_links(database, further)
     bump_revision(database, user)
     record(database, "network", user, "updated", "follows the networks that it uses", user)
