@@ -214,9 +214,11 @@ def _reports(
     assert call.failure is not None
     number = int(at.timestamp() * 1e6)
     report = Value(json.encode(with_whole_input(call.failure, given) or call.failure))
+    plugs = unrun.destination.error_plugs
+    scatters = scatters if len(plugs) == 1 else ()
     return [
         over_plug(plug, child_message(plug, message, number, report, scatters), at)
-        for plug in unrun.destination.error_plugs
+        for plug in plugs
     ]
 
 

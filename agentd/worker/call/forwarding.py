@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from agentd.worker.call.routing import CallRoute
-from flowctl.model.calls.failed_tickets import notice_value
+from flowctl.model.calls.failed_tickets import LOST_WAY, notice_value
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Gather, Message, Outgoing
@@ -40,6 +40,18 @@ def gathered_argument(
         gathers=tickets.scatters,
     )
     sent = Outgoing(queue=route.socket.queue, message=message)
+    return tickets.pass_on(sender, [sent]) + tickets.return_surplus(sender)
+
+
+def incomplete_gather(route: CallRoute, sender: Message, tickets: Tickets) -> list[Outgoing]:
+    """Return the message by which a gather fails, since one of its values cannot reach it."""
+    message = sender.child(
+        child_call_id(sender.id, "lost", 0),
+        notice_value(f"a value is missing: {LOST_WAY}"),
+        plug=sender.plug,
+        hops=sender.hops,
+    )
+    sent = Outgoing(queue=route.queue, message=message)
     return tickets.pass_on(sender, [sent]) + tickets.return_surplus(sender)
 
 

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.forwarding import calls_of_fork, gathered_argument
+from agentd.worker.call.forwarding import calls_of_fork, gathered_argument, incomplete_gather
 from agentd.worker.call.routing import CallRoute, waiting_record
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND
@@ -33,7 +33,7 @@ from flowctl.model.calls.joining import (
     tickets_of_values,
 )
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.tickets import ABSENT, Tickets, late_ticket
+from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, late_ticket, needs_all
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Argument, JoinMode
@@ -144,10 +144,19 @@ def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
         item.forwarded = calls_of_fork(route, item.message, arrived, slots)
         order = {name: place for place, name in enumerate(arrived.needs)}
         values.sort(key=lambda slot: order.get(slot.argument, len(order)))
+    elif _lacks_value(item, slots):
+        item.forwarded = incomplete_gather(route, item.message, tickets)
     elif _gathers(item) and arrived.needs:
         item.forwarded = gathered_argument(route, item.message, tickets, values)
     if item.forwarded is None:
         _set_input(item, values)
+
+
+def _lacks_value(item: ActiveCall, slots: Sequence[Slot]) -> bool:
+    """Return whether a gather needs all values, and one of them has lost its way."""
+    plug = item.route.inbound
+    gather = item.route.collectors.by_name.get(plug.name) if plug else None
+    return gather is not None and needs_all(gather) and any(is_lost(slot.message) for slot in slots)
 
 
 def _expire_with_first(item: ActiveCall, values: Sequence[Message]) -> None:

@@ -29,8 +29,13 @@ from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.failed_tickets import after_cancellation, after_failure, noticed_failure
-from flowctl.model.calls.messages import DIVERGED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.failed_tickets import (
+    LOST_WAY,
+    after_cancellation,
+    after_failure,
+    noticed_failure,
+)
+from flowctl.model.calls.messages import DIVERGED, OMITTED, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
@@ -39,7 +44,7 @@ from flowctl.model.calls.plug_messages import (
     with_whole_input,
 )
 from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
-from flowctl.model.calls.tickets import ABSENT, Tickets, reason_of
+from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
@@ -244,7 +249,11 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
         finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
         return finished
     tickets = route.tickets(message).without(route.own_collectors)
-    return forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
+    finished = forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
+    if is_lost(message):
+        failure = Failure(type=OMITTED, message=f"the gather omits a value: {LOST_WAY}")
+        finished.call = msgspec.structs.replace(finished.call, failure=failure)
+    return finished
 
 
 def forward(
@@ -334,9 +343,16 @@ def _send(
     """Return the messages for each output, without tickets."""
     sent: list[list[Outgoing]] = [[] for _ in outputs]
     source = route.socket
+    numbers = [
+        [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
+        for plug in plugs
+    ]
+    # A gather that is added later would take one of several messages for the whole position.
+    if scatters and sum(map(len, numbers)) > 1:
+        scatters = ()
     has_positions = outcome.scatter and not route.collectors.gathers_of(source.id)
-    for plug in plugs:
-        mine = [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
+    has_positions = has_positions and sum(map(bool, numbers)) == 1
+    for plug, mine in zip(plugs, numbers, strict=True):
         for index, number in enumerate(mine):
             gathers = scatters
             if has_positions:
@@ -402,10 +418,11 @@ def _route_failure(
     may_return = is_dead or tickets.held or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
     document = Value(msgspec.json.encode(report or failure))
+    scatters = tickets.scatters if len(plugs) == 1 and not outcome.is_stream else ()
     reports = [
         over_plug(
             plug,
-            child_message(plug, message, number, document, tickets.scatters),
+            child_message(plug, message, number, document, scatters),
             outcome.finished_at,
         )
         for plug in plugs

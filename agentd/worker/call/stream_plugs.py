@@ -36,11 +36,12 @@ class StreamPlugs:
         ]
         self._unpaced = assignment.unpaced
         self._socket, self._message = route.socket, message
-        queue = route.queue if joined is None else route.socket.queue
         entries = route.tickets(message, joined).entries()
-        self._tickets = Tickets.of(assignment.collectors, queue, entries)
+        # The plug that brought the message may have been removed since.
+        self._tickets = Tickets.of(assignment.collectors, route.socket.queue, entries)
         self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
-        self._is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
+        is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
+        self._has_positions = len(self.plugs) == 1 and not is_gathered
         self._forking = forking_plugs(assignment.collectors, route.socket.id, self.plugs)
 
     def refusal(self, value: CallOutput) -> Failure | None:
@@ -76,9 +77,9 @@ class StreamPlugs:
         return self._scatter.end(total)
 
     def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
-        message, socket, scatters = self._message, self._socket, self._tickets.scatters
-        if not self._is_gathered:
-            scatters += (Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id),)
+        message, socket = self._message, self._socket
+        own = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)
+        scatters = (own,) if self._has_positions else ()
         # Releases up to 0.5.0 used number 0 for the absence of a failed call.
         child = child_message(plug, message, position + 1, value, scatters)
         return over_plug(plug, child, self._now)

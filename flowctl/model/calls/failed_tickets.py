@@ -26,6 +26,8 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import OnFailure
 from flowctl.model.states import CallStatus
 
+LOST_WAY = "a change of the network has removed its way to the gather"
+
 
 class Aftermath(NamedTuple):
     """What a call that has no result sends."""

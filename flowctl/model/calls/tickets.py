@@ -17,6 +17,7 @@ from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import child_call_id
 from flowctl.model.networks.collectors import Collector, Collectors
+from flowctl.model.networks.flow import OnFailure
 
 ABSENT = "application/x-flowctl-absent"
 """Content type of an absence: a message that carries tickets instead of a value."""
@@ -33,6 +34,7 @@ class Reason(bytes, Enum):
 
     NO_VALUE = b"null"
     FAILURE = b'"failure"'
+    LOST = b'"lost"'  # a change of the network has removed the way to the gather
     SURPLUS = (
         b'"surplus"'  # the end of a stream, or a ticket of a value that was joined with another
     )
@@ -44,6 +46,16 @@ _REASONS = frozenset(reason.value for reason in Reason)
 def reason_of(absence: Value) -> Reason:
     """Return the reason of an absence."""
     return next((reason for reason in Reason if reason == absence.body), Reason.NO_VALUE)
+
+
+def is_lost(value: Value) -> bool:
+    """Return whether a value is the absence of one that has lost the way to its gather."""
+    return value.content_type == ABSENT and value.body == Reason.LOST.value
+
+
+def needs_all(gather: Collector) -> bool:
+    """Return whether a gather must never run with a part of its values."""
+    return gather.on_failure in (OnFailure.WAIT, OnFailure.FAIL)
 
 
 def is_late(ticket: Gather) -> bool:
@@ -105,14 +117,20 @@ class Tickets:
         held: dict[str, Gather],
         scatters: tuple[Gather, ...] = (),
         surplus: Sequence[tuple[str, Gather]] = (),
+        lost: frozenset[str] = frozenset(),
     ) -> None:
         self.collectors = collectors
         self.held = held
         """By the name of their collector."""
         self.scatters = scatters
-        """The positions in generators that nothing gathers, for a gather that is added while they run."""
+        """The positions in generators that nothing gathers, for a gather that is added while they run.
+
+        They cannot be divided, so only a call with one message passes them on.
+        """
         self.surplus = surplus
         """Further tickets for the same collectors, from the other values of a join."""
+        self.lost = lost
+        """The gathers among `held` to which no way leads any more."""
 
     @classmethod
     def of(cls, collectors: Collectors, queue: str, entries: Sequence[Gather]) -> Tickets:
@@ -134,7 +152,9 @@ class Tickets:
                 held[name] = structs.replace(found, collector=found.collector or name)
                 adopted.append(found)
         scatters = tuple(entry for entry in others if entry not in adopted)
-        return cls(collectors, held, scatters, surplus)
+        unreachable = held.keys() - collectors.reach(queue).keys()
+        lost = frozenset(name for name in unreachable if collectors.by_name[name].generator)
+        return cls(collectors, held, scatters, surplus, lost)
 
     def entries(self) -> tuple[Gather, ...]:
         """Return the value for `gathers`; outer collectors are first, as workers of 0.5.0 expect."""
@@ -152,14 +172,14 @@ class Tickets:
 
     def holding(self, held: dict[str, Gather]) -> Tickets:
         """Return other tickets in the same scatters."""
-        return Tickets(self.collectors, held, self.scatters)
+        return Tickets(self.collectors, held, self.scatters, lost=self.lost)
 
     def without(self, names: Iterable[str]) -> Tickets:
         """Return these tickets except for some collectors."""
         gone = set(names)
         held = {name: ticket for name, ticket in self.held.items() if name not in gone}
         surplus = [(name, ticket) for name, ticket in self.surplus if name not in gone]
-        return Tickets(self.collectors, held, self.scatters, surplus)
+        return Tickets(self.collectors, held, self.scatters, surplus, self.lost)
 
     def forked(self, joins: Iterable[Collector], fork: str) -> Tickets:
         """Return these tickets and one for each join, unless an earlier fork has issued it."""
@@ -170,9 +190,10 @@ class Tickets:
     ) -> Tickets:
         """Return the tickets for one value of a generator: a part of each, and one for each of its gathers."""
         held = {name: branch(ticket, index, total, mark) for name, ticket in self.held.items()}
-        for gather in self.collectors.gathers_of(socket_id):
-            held[gather.name] = issue(gather, call_id, index, total)
-        return self.holding(held)
+        gathers = self.collectors.gathers_of(socket_id)
+        issued = {gather.name: issue(gather, call_id, index, total) for gather in gathers}
+        lost = self.lost.difference(issued)
+        return Tickets(self.collectors, held | issued, self.scatters, lost=lost)
 
     def at_last_position(self, call_id: str, socket_id: str) -> Tickets:
         """Return the tickets of a stream that failed; see `at_stream_end`."""
@@ -191,17 +212,30 @@ class Tickets:
         """
         messages = list(sent)
         parts: list[list[Gather]] = [[] for _ in messages]
+        omissions = []
         for name, collector in self.collectors.by_name.items():
             if (ticket := self.held.get(name)) is None:
                 continue
             leading = [n for n, own in enumerate(messages) if self._carries(own, collector)]
-            if not (leading or is_late(ticket)):
+            # With a plug, a message is a value, or an absence that a gather decides about.
+            is_lost_here = name in self.lost and not any(messages[n].message.plug for n in leading)
+            if is_lost_here and reason is not Reason.SURPLUS and not is_late(ticket):
+                leading.append(len(messages))
+                messages.append(self.absence(sender, collector, label, Reason.LOST))
+                parts.append([])
+                if not needs_all(collector):
+                    omissions.append(self._omission(sender, collector, label))
+            elif not (leading or is_late(ticket)):
                 leading = [len(messages)]
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
             for index, number in enumerate(leading):
                 parts[number].insert(0, branch(ticket, index, len(leading)))
-        return list(map(_with_tickets, messages, parts))
+        return list(map(_with_tickets, messages, parts)) + omissions
+
+    def _omission(self, sender: Message, gather: Collector, label: str) -> Outgoing:
+        """Return an absence without tickets, whose record makes the run partial."""
+        return Tickets(self.collectors, {}).absence(sender, gather, f"{label}-", Reason.LOST)
 
     def _carries(self, sent: Outgoing, collector: Collector) -> bool:
         """Return whether a message gets a part of the ticket for a collector."""
@@ -277,7 +311,8 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
     for name, parts in by_name.items():
         held[name], *others = sorted(_merge(parts), key=_preference)
         surplus += [(name, ticket) for ticket in others]
-    return Tickets(every[0].collectors, held, scatters, surplus)
+    lost = frozenset[str]().union(*(tickets.lost for tickets in every))
+    return Tickets(every[0].collectors, held, scatters, surplus, lost)
 
 
 def _preference(ticket: Gather) -> tuple[object, ...]:
