@@ -29,8 +29,13 @@ from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.failed_tickets import after_cancellation, after_failure, noticed_failure
-from flowctl.model.calls.messages import DIVERGED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.failed_tickets import (
+    LOST_WAY,
+    after_cancellation,
+    after_failure,
+    noticed_failure,
+)
+from flowctl.model.calls.messages import DIVERGED, OMITTED, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import (
     SKIPPED,
     child_message,
@@ -38,8 +43,8 @@ from flowctl.model.calls.plug_messages import (
     over_plug,
     with_whole_input,
 )
-from flowctl.model.calls.scatters import Scatter, send_once
-from flowctl.model.calls.tickets import ABSENT, Tickets, reason_of
+from flowctl.model.calls.scatters import Scatter, forking_plugs, send_once
+from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
@@ -57,6 +62,8 @@ class CallOutput(Value, frozen=True):
     """One value that a call sends; only to the plug `plug` if that is set."""
 
     plug: str | None = None
+    routes: list[str] | None = None
+    """Those that a stream has chosen; for other calls see `CallEnd.routes`."""
 
 
 class CallEnd(msgspec.Struct):
@@ -244,7 +251,11 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
         finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
         return finished
     tickets = route.tickets(message).without(route.own_collectors)
-    return forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
+    finished = forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
+    if is_lost(message):
+        failure = Failure(type=OMITTED, message=f"the gather omits a value: {LOST_WAY}")
+        finished.call = msgspec.structs.replace(finished.call, failure=failure)
+    return finished
 
 
 def forward(
@@ -300,7 +311,8 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     if not outcome.scatter:
         return send_once(tickets, message, [sent for some in by_output for sent in some])
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
-    is_directed = any(output.plug for output in outputs)
+    forking = forking_plugs(route.collectors, route.socket.id, chosen)
+    is_directed = any(own.plug and accepts(plug, own, None) for plug in forking for own in outputs)
     scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
     found = [
         sent
@@ -333,9 +345,16 @@ def _send(
     """Return the messages for each output, without tickets."""
     sent: list[list[Outgoing]] = [[] for _ in outputs]
     source = route.socket
+    numbers = [
+        [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
+        for plug in plugs
+    ]
+    # A gather that is added later would take one of several messages for the whole position.
+    if scatters and sum(map(len, numbers)) > 1:
+        scatters = ()
     has_positions = outcome.scatter and not route.collectors.gathers_of(source.id)
-    for plug in plugs:
-        mine = [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
+    has_positions = has_positions and sum(map(bool, numbers)) == 1
+    for plug, mine in zip(plugs, numbers, strict=True):
         for index, number in enumerate(mine):
             gathers = scatters
             if has_positions:
@@ -401,10 +420,11 @@ def _route_failure(
     may_return = is_dead or tickets.held or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
     document = Value(msgspec.json.encode(report or failure))
+    scatters = tickets.scatters if len(plugs) == 1 and not outcome.is_stream else ()
     reports = [
         over_plug(
             plug,
-            child_message(plug, message, number, document, tickets.scatters),
+            child_message(plug, message, number, document, scatters),
             outcome.finished_at,
         )
         for plug in plugs

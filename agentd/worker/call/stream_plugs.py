@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
-from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
+from flowctl.model.calls.messages import UNKNOWN_TOTAL, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import child_message, over_plug
-from flowctl.model.calls.scatters import Scatter
+from flowctl.model.calls.scatters import Scatter, forking_plugs
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
@@ -36,11 +36,25 @@ class StreamPlugs:
         ]
         self._unpaced = assignment.unpaced
         self._socket, self._message = route.socket, message
-        queue = route.queue if joined is None else route.socket.queue
         entries = route.tickets(message, joined).entries()
-        self._tickets = Tickets.of(assignment.collectors, queue, entries)
+        # The plug that brought the message may have been removed since.
+        self._tickets = Tickets.of(assignment.collectors, route.socket.queue, entries)
         self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
-        self._is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
+        is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
+        self._has_positions = len(self.plugs) == 1 and not is_gathered
+        self._forking = forking_plugs(assignment.collectors, route.socket.id, self.plugs)
+
+    def refusal(self, value: CallOutput) -> Failure | None:
+        """Return why a value must not leave: it would make the whole call a fork, and a stream may never end."""
+        for plug in self._forking if value.plug else ():
+            if accepts(plug, value, None):
+                return Failure(
+                    type="output",
+                    message=f'a stream cannot send a value only to "{value.plug}", which leads to'
+                    " a join of its branches; set `join: zip` on the socket of that join to pair"
+                    " by arrival, or remove `stream: true` and replay the call",
+                )
+        return None
 
     def paced_queues(self) -> list[str]:
         """Return the queues whose length the stream waits for."""
@@ -53,7 +67,7 @@ class StreamPlugs:
             own = [
                 self._send(plug, position, value)
                 for plug in self.plugs
-                if accepts(plug, value, None)
+                if accepts(plug, value, value.routes)
             ]
             sent += self._scatter.value(position, UNKNOWN_TOTAL, own)
         return sent
@@ -63,9 +77,9 @@ class StreamPlugs:
         return self._scatter.end(total)
 
     def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
-        message, socket, scatters = self._message, self._socket, self._tickets.scatters
-        if not self._is_gathered:
-            scatters += (Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id),)
+        message, socket = self._message, self._socket
+        own = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)
+        scatters = (own,) if self._has_positions else ()
         # Releases up to 0.5.0 used number 0 for the absence of a failed call.
         child = child_message(plug, message, position + 1, value, scatters)
         return over_plug(plug, child, self._now)
