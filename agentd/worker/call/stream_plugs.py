@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
-from flowctl.model.calls.messages import UNKNOWN_TOTAL, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import child_message, over_plug
-from flowctl.model.calls.scatters import Scatter, forking_plugs
+from flowctl.model.calls.scatters import Scatter
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
@@ -42,19 +42,6 @@ class StreamPlugs:
         self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
         is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
         self._has_positions = len(self.plugs) == 1 and not is_gathered
-        self._forking = forking_plugs(assignment.collectors, route.socket.id, self.plugs)
-
-    def refusal(self, value: CallOutput) -> Failure | None:
-        """Return why a value must not leave: it would make the whole call a fork, and a stream may never end."""
-        for plug in self._forking if value.plug else ():
-            if accepts(plug, value, None):
-                return Failure(
-                    type="output",
-                    message=f'a stream cannot send a value only to "{value.plug}", which leads to'
-                    " a join of its branches; set `join: zip` on the socket of that join to pair"
-                    " by arrival, or remove `stream: true` and replay the call",
-                )
-        return None
 
     def paced_queues(self) -> list[str]:
         """Return the queues whose length the stream waits for."""

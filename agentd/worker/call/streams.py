@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 from agentd.worker.call.routing import CallOutput
 from flowctl.model.calls.commits import Passed
-from flowctl.model.calls.messages import Failure
 from flowctl.portable.references import MARK, ids_in
 
 CREDITS = 4
@@ -38,9 +37,7 @@ class Progress(NamedTuple):
     checksum: bytes = b""
     """That of these values."""
     has_diverged: bool = False
-    """They differ from those that have left, or one is refused; no further value leaves."""
-    refusal: Failure | None = None
-    """Why a value is refused."""
+    """They differ from those that have left; no further value leaves."""
 
     def after(self, value: StreamValue, contents: Mapping[str, str]) -> Progress:
         """Return the progress after a value; `contents` has the checksums of stored values."""
@@ -97,7 +94,7 @@ class Stream:
 
     @property
     def has_diverged(self) -> bool:
-        """Whether it has yielded other values than those that have left, or one that is refused."""
+        """Whether it has yielded other values than those that have left."""
         return self.progress is not None and self.progress.has_diverged
 
     def restart(self) -> None:

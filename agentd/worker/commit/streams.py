@@ -75,9 +75,6 @@ class _Taken(NamedTuple):
         start, sent = progress.passed.count, self.stream.sent
         for value in self.values:
             is_fresh = value.position >= progress.passed.count
-            refusal = self.plugs.refusal(value.output) if is_fresh else None
-            if refusal and not progress.has_diverged:
-                progress = progress._replace(has_diverged=True, refusal=refusal)
             progress = progress.after(value, self.stream.contents)
             if progress.has_diverged:
                 break
@@ -192,7 +189,7 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     total = stream.progress.passed.count
     is_short = commit.finished.call.status is CallStatus.FINISHED and stream.added < total
     if stream.has_diverged or is_short:
-        _fail(commit, stream.progress.refusal or _divergence(total))
+        _fail(commit, _divergence(total))
     finished = commit.finished
     finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:

@@ -68,10 +68,9 @@ def test_the_chosen_plugs_of_a_generator_are_one_fork(send):
     assert (flow.results("p.j"), waiting(flow)) == ([[1, 2], [3, 4]], [])
 
 
-def test_a_stream_cannot_choose_among_the_branches_of_a_join(send):
+def test_the_chosen_plugs_of_a_stream_are_paired_by_arrival(send):
     flow = send("parity", True, JOIN, [1, 2, 3])
-    assert failure_types(flow) == ["output"]
-    assert (flow.results("p.l"), waiting(flow)) == ([], [])
+    assert (flow.results("p.j"), waiting(flow)) == ([[1, 2]], ["slot"])
 
 
 @both
