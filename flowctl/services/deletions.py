@@ -111,7 +111,7 @@ def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
     found = calls.find(control, name)
 
     def carry_out() -> Iterator[str]:
-        call_filter = CallFilter(network=found.network, text=found.id, run_id=found.run_id)
+        call_filter = CallFilter(network=found.network, call_id=found.id)
         call_changes.delete(control, call_filter)
         yield f"call {found.id} deleted"
 

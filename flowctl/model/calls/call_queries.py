@@ -25,6 +25,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
     """A `Selector` for their runs."""
     status: tuple[CallStatus, ...] = ()
+    call_id: str = ""
+    """A whole ID."""
     run_id: str = ""
     parent: str = ""
     since: datetime | None = None

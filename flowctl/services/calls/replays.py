@@ -414,7 +414,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
             control.broker.remove(dead, name)
     gone = Counter({name: 1 for names in letters.values() for name in names})
     for call in calls:
-        call_filter = CallFilter(text=call.id, run_id=call.run_id)
+        call_filter = CallFilter(call_id=call.id)
         gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
     for number, some in numbers.items():
         count = sum(gone[call.id] for call in some)

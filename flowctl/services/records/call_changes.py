@@ -26,7 +26,8 @@ def delete(control: Control, call_filter: CallFilter) -> int:
         Right.OPERATE, *([call_filter.network] if call_filter.network else control.limits())
     )
     check_locks_of(control, call_filter)
-    objects = (f"call/{call_filter.text}",) if call_filter.text else ()
+    name = call_filter.call_id or call_filter.text
+    objects = (f"call/{name}",) if name else ()
     command = "flowctl delete calls"
     number = change_log.note(control, "remove", command, objects, "", network=call_filter.network)
     count = control.store.traffic.calls.delete(call_filter)

@@ -509,6 +509,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         network="" if is_failed else network,
         processor=call_filter.processor,
         socket=call_filter.socket,
+        id=call_filter.call_id,
         run_id=call_filter.run_id,
         parent=call_filter.parent,
     )
