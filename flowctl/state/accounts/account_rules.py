@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.calls.messages import OMITTED
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
@@ -242,10 +243,11 @@ RULES: dict[str, Rule] = {
             "scheduler": _ALL,
         },
         payloads=("input", "output", "failure"),
-        # People record only canvases, which have the name of a pattern instead of a socket.
+        # People record only omitted values, and canvases, which have the name of a pattern instead of a socket.
         limits={
             "INSERT": f"({OF_HOST}) AND"
-            f" ({_RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {_ENDS_CALLS}))",
+            f" ({_RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {_ENDS_CALLS}"
+            f" OR status = 'cancelled' AND started_at IS NULL AND starts_with(error, '{OMITTED}:')))",
             # A host continues the calls of others, but does not change their outcome.
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
         },

@@ -10,7 +10,7 @@ from msgspec.structs import astuple
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.db.bulk_sql import Row, upsert
+from flowctl.state.db.bulk_sql import Row, insert_new, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import (
     EnumColumn,
@@ -72,6 +72,12 @@ def call_row(database: Database, call: Call, *more: object) -> Row:
     at = received or started or finished or micros(database.clock.now())
     error = clean(f"{call.failure.type}: {call.failure.message}")[:500] if call.failure else ""
     return (*values, call.socket.partition(".")[0], at, error, *more)
+
+
+def write_omissions(database: Database, calls: Iterable[Call]) -> None:
+    """Write those of these records that make a run partial; accounts of people may add no others."""
+    rows = [call_row(database, call) for call in calls if call.is_omitted]
+    insert_new(database, "call", COLUMNS, rows)
 
 
 def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS) -> set[str]:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
+from msgspec.structs import replace
 from peewee import SQL
 
 from flowctl.errors import Refused
@@ -17,13 +18,13 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Event
-from flowctl.model.calls.failed_tickets import after_cancellation
+from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
-from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
+from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
@@ -98,17 +99,18 @@ class Cancels(Repository):
         mine = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
         if not (rows := select(self.database, [SlotRow.socket], *mine)):
             return False
-        absences = self._absences(call_id, rows[0][0])
+        after = self._aftermath(call_id, rows[0][0], now)
         if not self._let_go([call_id]):
             return False
         self._close([CallRow.id == call_id], now)
-        if absences:
-            put(self.database, [(call_id, absence) for absence in absences])
-            update(self.database, CallRow, [CallRow.id == call_id], outputs=len(absences))
+        if after:
+            put(self.database, [(call_id, sent) for sent in after.outgoing])
+            write_omissions(self.database, after.records)
+            update(self.database, CallRow, [CallRow.id == call_id], outputs=after.outputs)
         return True
 
-    def _absences(self, call_id: CallId, queue: str) -> list[Outgoing]:
-        """Return the messages for the gathers and joins that wait for a value in a join by a field.
+    def _aftermath(self, call_id: CallId, queue: str, now: datetime) -> Aftermath | None:
+        """Return what follows for the gathers and joins that wait for a value in a join by a field.
 
         Raises:
             Refused: there may be some, and this account cannot read the value.
@@ -118,21 +120,20 @@ class Cancels(Repository):
         network, _, socket = queue.partition(".")
         collectors = read_collectors(self.database, network)
         if not collectors.reach(queue):
-            return []
+            return None
         if (account := Accounts(self.database).current()) and account.hides_payloads:
             raise Refused(
                 f"{account.name} may not read the value of call {call_id}, for which a gather or join may wait",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run",
             )
-        found: list[Outgoing] = []
         for _, slot in load_values(self.database, SlotRow.call_id == call_id):
             call = call_of(
                 slot.message, network=network, socket=socket, status=CallStatus.CANCELLED,
                 worker="", agent="", outputs=0,
             )  # fmt: skip
             tickets = Tickets.of(collectors, queue, slot.message.gathers)
-            found += after_cancellation(tickets, slot.message, call).outgoing
-        return found
+            return after_cancellation(tickets, slot.message, replace(call, finished_at=now))
+        return None
 
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:
