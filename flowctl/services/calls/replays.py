@@ -21,6 +21,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Pointer
 from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
     Message,
@@ -295,7 +296,10 @@ def _retry(
         for call in rest:
             value, due = _input_of(control, call, edited), schedules.due_of(control, call)
             message = new_message(control, call, value, due, run_id=call.run_id, once=once)
-            message = structs.replace(message, parent=call.parent, plug=call.plug)
+            argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
+            message = structs.replace(
+                message, parent=call.parent, plug=call.plug, argument=argument
+            )
             if pointer := pointers.get(call.id):
                 message = _in_canvas(control, call, message, pointer)
             elif passed[call.id].count:  # another call would pass these values on again
@@ -479,17 +483,22 @@ def _return_edited(
     control: Control, socket: Socket, call: Call, letter: Message, edited: Payload
 ) -> None:
     """Send a dead letter back with another input; whoever gets it twice looks at the record first."""
+    # Until it is joined, the input replaces one value: it keeps its argument and its plug.
+    may_be_value = letter.plug or call.is_unrun or socket.spec.join.field
+    is_value = may_be_value and not control.store.traffic.joins.find_fired([call.id])
+    argument = letter.argument if is_value else ""
+    has_origin = is_value and letter.origin in queues.model_queue_names(control)
     message = structs.replace(
         letter,
         body=edited.body,
-        content_type=_type_of(control, call, edited),
-        argument="",
+        content_type=edited.content_type if argument else _type_of(control, call, edited),
+        argument=argument,
         reason="",
         origin="",
         again=True,
     )
     control.store.traffic.retries.reopen([call.id])
-    _send(control, socket, message)
+    _send(control, socket, message, letter.origin if has_origin else "")
     control.broker.remove(dead_queue(socket.queue), call.id)
 
 
@@ -526,9 +535,9 @@ def _type_of(control: Control, call: Call, edited: Payload) -> str:
     return ARGUMENTS if joined else edited.content_type
 
 
-def _send(control: Control, socket: Socket, message: Message) -> None:
+def _send(control: Control, socket: Socket, message: Message, queue: str = "") -> None:
     queues.declare(control, queues.socket_specs(socket))
-    outgoing = [Outgoing(queue=socket.queue, message=message)]
+    outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
     try:
         control.broker.publish(outgoing)
     except PublishFailed as error:

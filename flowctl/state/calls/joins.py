@@ -56,6 +56,7 @@ _BETWEEN = (
     "SELECT socket, key FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
 )
+_FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 _LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
 _PLACE = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
 _WAITING = f"SELECT id FROM call WHERE id = {{0}} AND status = '{CallStatus.WAITING}'"
@@ -97,6 +98,11 @@ class Joins(Repository):
         found = load_unsent(self.database, owners).items()
         # As repeats: a value that is delivered again may find a message that was published.
         return [sent.as_repeat() for id_, some in found for sent in some if sent.message.id != id_]
+
+    @reading
+    def find_fired(self, calls: Sequence[str]) -> set[str]:
+        """Return those of these calls that have completed a join or gather, and still have its values."""
+        return {id_ for (id_,) in look_up(self.database, _FIRED, [(call,) for call in calls])}
 
     def links(self, calls: Sequence[str], action: str) -> list[tuple[str, str]]:
         """Return the pairs of one of these calls and a call of another run, by `JOINED_BY` or `JOINED_WITH`."""

@@ -32,7 +32,6 @@ from flowctl.state.networks import network_links
 from flowctl.state.networks.collectors import read_collectors
 
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
-_FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 
 
 class Consequences(NamedTuple):
@@ -61,10 +60,7 @@ class UnrunCalls(Repository):
         """Record these ends, except those of calls that have ended or run: their messages are duplicates."""
         by_id = {unrun.message.id: unrun for unrun in calls}
         ended, earlier = self._sort(by_id)
-        joined = find_answered(
-            self.database,
-            [id_ for (id_,) in look_up(self.database, _FIRED, [(id_,) for id_ in ended])],
-        )
+        joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
         outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
         batch = [finished for finished, _ in outcomes]
