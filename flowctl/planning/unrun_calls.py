@@ -124,7 +124,7 @@ def outcome(
         call=call,
         outgoing=tuple(sent),
         sent=tuple(after.records),
-        events=(event,) if status is CallStatus.FAILED else (),
+        events=(*([event] if has_failed else []), *after.events(call)),
         given=keep(given) if joined or is_whole else StoredInput(),
         pointer=message.canvas,
     ), arrival

@@ -443,7 +443,7 @@ def _route_failure(
         call=call,
         outgoing=tuple(sent),
         sent=(*_delayed_calls(route, sent), *after.records),
-        events=(event,),
+        events=(event, *after.events(call)),
         record=route.processor.spec.track != "none",
     )
 

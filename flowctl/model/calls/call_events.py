@@ -11,6 +11,10 @@ from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Failure
 
+GATHER = "gather"
+"""The kind of the events that retries depend on; they are kept as long as a call of their run."""
+AWAITED = "awaited"
+"""The event of a call without a result, for whose retry a gather or join waits."""
 BATCH = "batch"
 """The kind of the event that contains the calls of one commit."""
 STARTED, ORPHANED = "started", "orphaned"

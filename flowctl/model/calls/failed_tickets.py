@@ -10,7 +10,8 @@ from msgspec import structs
 
 from flowctl import decoding
 from flowctl.model.calls.call_columns import call_of
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.call_events import AWAITED, GATHER
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.messages import INCOMPLETE, OMITTED, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tickets import (
     ABSENT,
@@ -50,6 +51,17 @@ class Aftermath(NamedTuple):
     def outputs(self) -> int:
         """The number of calls that result from it."""
         return len({sent.message.id for sent in self.outgoing} | {call.id for call in self.records})
+
+    def events(self, call: Call) -> tuple[Event, ...]:
+        """Return the event by which a call is known to be awaited, before any other value has arrived."""
+        if not (self.is_awaited and call.finished_at):
+            return ()
+        note = f"a gather or join waits for the retry of this call of {call.socket}"
+        event = Event(
+            id=0, at=call.finished_at, kind=GATHER, object=call.id, action=AWAITED, note=note,
+            network=call.network, run_id=call.run_id,
+        )  # fmt: skip
+        return (event,)
 
 
 def after_failure(
@@ -118,7 +130,7 @@ class _Decision:
             outgoing.append(notice := self._notice(gather))
             records.append(self._record(notice.message, gather, CallStatus.QUEUED))
         released = [own for own in self._tickets.awaiting() if own.name not in waiting]
-        return Aftermath(outgoing, records, bool(waiting), released)
+        return Aftermath(outgoing, records, bool(waiting) and not self._is_final, released)
 
     def _failing(self, waiting: set[str]) -> list[Collector]:
         """Return the gathers that fail with the call, or with an inner gather that does."""

@@ -68,6 +68,11 @@ class RunProgress:
         if unfinished := self._count_unfinished(found):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
+        if self._is_awaited and (awaited := control.store.traffic.retries.find_awaited(found)):
+            call = awaited[0]
+            sentence = f"a gather or join waits for call {call.id} of {call.socket}"
+            remedy = f"retry that call, or end the run: flowctl cancel --run {call.run_id}"
+            return ConditionState(False, sentence, remedy)
         missing = missing_calls(found)
         is_open = missing > 0 and not control.store.traffic.cancels.are_dropped([found[0].run_id])
         if is_open and (names := _next_queues(control, found)):

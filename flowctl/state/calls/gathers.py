@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from flowctl.model.calls.call_events import GATHER
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.failed_tickets import notice_id
 from flowctl.model.calls.joining import Arrival, Slot
@@ -327,7 +328,7 @@ def _end_late(
 def _note_continuation(database: Database, arrival: Arrival) -> None:
     call = arrival.call
     event = Event(
-        id=0, at=database.clock.now(), kind="gather", object=_event_object(arrival), action=_CONTINUED,
+        id=0, at=database.clock.now(), kind=GATHER, object=_event_object(arrival), action=_CONTINUED,
         note=f"{call.socket} has continued without the result of a failed call",
         network=call.network, run_id=call.run_id,
     )  # fmt: skip

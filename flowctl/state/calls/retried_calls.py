@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
 from peewee import SQL
 
-from flowctl.model.calls.calls import Event
+from flowctl.errors import StateDenied
+from flowctl.model.calls.call_events import AWAITED
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Breakage
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.state.calls.cancels import Cancels
 from flowctl.state.calls.canvas import Canvases
-from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, update, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
+
+_AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
 
 
 class RetriedCalls(Repository):
@@ -47,6 +54,21 @@ class RetriedCalls(Repository):
             for some in chunks(ids)
         )
         return {id_ for rows in found for (id_,) in rows}
+
+    def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
+        """Return those of these calls for whose retry a gather or join waits, unless their run was cancelled."""
+        ended = [call for call in calls if call.status is CallStatus.FAILED or call.is_unrun]
+        with suppress(StateDenied):  # an account that may only call
+            return self._find_awaited(ended) if ended else []
+        return []
+
+    @reading
+    def _find_awaited(self, calls: Sequence[Call]) -> list[Call]:
+        ends = set(look_up(self.database, _AWAITED, [(call.id,) for call in calls]))
+        found = [c for c in calls if c.finished_at and (c.id, micros(c.finished_at)) in ends]
+        runs = sorted({call.run_id for call in found})
+        cancelled = Cancels(self.database).are_dropped(runs) if runs else set()
+        return [call for call in found if call.run_id not in cancelled]
 
     @reading
     def breakages(
