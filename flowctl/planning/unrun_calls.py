@@ -14,7 +14,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation, after_failure
+from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation, after_failure, after_removal
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, as_json, keep
 from flowctl.model.calls.joining import (
     JOIN_TIMEOUT,
@@ -32,10 +32,11 @@ from flowctl.model.calls.plug_messages import (
     over_plug,
     with_whole_input,
 )
-from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, Tickets, branch, reason_of
+from flowctl.model.calls.scatters import Scatter
+from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, Tickets, at_stream_end, branch, reason_of
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
-from flowctl.model.networks.flow import Plug, Track
+from flowctl.model.networks.flow import Plug, PlugKind, Socket, Track
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.waits import Join
 from flowctl.model.states import TERMINAL, CallStatus
@@ -191,6 +192,26 @@ def timed_out(
     )
     message = structs.replace(message, argument=argument)
     return outcome(UnrunCall(message=message, destination=destination, failure=failure), at)[0]
+
+
+def given_up(
+    letter: Message, call: Call, destination: Destination, socket: Socket, plugs: Sequence[Plug],
+    *, has_fired: bool, passed: int,
+) -> Aftermath:  # fmt: skip
+    """Return what follows when a user deletes a failed call with its dead letter.
+
+    It `has_fired` if it completed a join or gather, and its stream has `passed` on so many values.
+    """
+    tickets = Tickets.of(destination.collectors, destination.queue, letter.gathers)
+    if has_fired or letter.reason.startswith(f"{JOIN_TIMEOUT}:"):
+        tickets = tickets.without(it.name for it in tickets.awaiting() if it.socket == socket.name)
+    if passed or (socket.spec.stream and not call.is_unrun):
+        own = [plug for plug in plugs if plug.spec.source == socket.name]
+        results = [plug for plug in own if plug.spec.kind is PlugKind.RESULT]
+        tickets = Scatter(tickets, letter, socket.id, results).unfinished()
+    reports = [Outgoing(queue=plug.queue, message=letter) for plug in destination.error_plugs]
+    after = after_removal(tickets, letter, call, reports)
+    return after._replace(outgoing=[at_stream_end(sent, passed) for sent in after.outgoing])
 
 
 def _is_reported(destination: Destination, message: Message, failure: Failure) -> bool:

@@ -76,6 +76,17 @@ def after_cancellation(tickets: Tickets, message: Message, call: Call) -> Afterm
     return _Decision(tickets, message, call, (), is_final=True).aftermath()
 
 
+def after_removal(
+    tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing]
+) -> Aftermath:
+    """Return what follows from a failed call that is given up: a cancellation for all that wait for its retry."""
+    failure = _Decision(tickets, message, call, reports, is_final=False)
+    kept = tickets.without(tickets.held.keys() - failure.waiting)
+    after = after_cancellation(kept, message, structs.replace(call, status=CallStatus.CANCELLED))
+    noticed = {record.id for record in failure.aftermath().records}  # by `on_failure: fail`
+    return after._replace(outgoing=[own for own in after.outgoing if own.message.id not in noticed])
+
+
 def notice_id(gather: str, ticket: Gather) -> CallId:
     """Return the ID of the call by which a gather fails; all its values have the same."""
     return CallId(descendant_id(ticket.call_id, INCOMPLETE, gather, ticket.call_id))
@@ -108,10 +119,11 @@ class _Decision:
         self._gathers = [own.name for own in awaiting if own.generator]
         self._open = [own for own in awaiting if own.name not in self._handled]
         self._direct = self._find_direct()
+        self._concerned = [own for own in self._direct if own.generator]
+        self.waiting = self._waiting(self._concerned)
 
     def aftermath(self) -> Aftermath:
-        concerned = [own for own in self._direct if own.generator]
-        waiting = self._waiting(concerned)
+        concerned, waiting = self._concerned, self.waiting
         given = {
             name: branch(ticket, 0, 1, FAILED_HERE)
             for name, ticket in self._tickets.held.items()

@@ -44,7 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues, timers
+from flowctl.services.queues import queues, timers, unrun_calls
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -245,7 +245,8 @@ def retry(
     Raises:
         NotFound: the socket of one was removed.
         Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
-            recorded (those before it are retried); or a named one only reports a failure,
+            recorded, or it is awaited and its dead letter is gone (those before it are retried);
+            or a named one only reports a failure,
             and has no failed step or is `edited`.
         TimedOut: the dead letter of one has not reached its queue.
     """
@@ -289,6 +290,7 @@ def _retry(
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
+        _refuse_stranded(control.store.traffic.retries.find_awaited(rest))
         around = collectors_around(control, socket) if rest else ()
         broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
         pointers = {breakage.cause: breakage.pointer for breakage in broken}
@@ -331,9 +333,12 @@ def retriable(
     chosen, reports = reported_failures.by_cause(control, calls)
     chosen, ended = by_cancelled_run(control, chosen)
     chosen, gone = by_removed_socket(control, chosen)
+    awaited = control.store.traffic.retries.find_awaited(chosen)
+    chosen, stranded = _by_missing_letter(control, chosen, {call.id for call in awaited})
     kinds = (
         (ended, "of cancelled runs"),
         (gone, "of removed sockets"),
+        (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
         (reports, "of gathers, joins or canvases that cannot run"),
     )
     notes = [f"{plural(len(some), 'call')} {kind} skipped" for some, kind in kinds if some]
@@ -380,8 +385,15 @@ def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Cal
 def _by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those that have neither a recorded input nor a dead letter."""
     missing = control.store.traffic.calls.without_input([call.id for call in calls])
+    return _by_missing_letter(control, calls, missing)
+
+
+def _by_missing_letter(
+    control: Control, calls: Sequence[Call], needing: Set[str]
+) -> tuple[list[Call], list[Call]]:
+    """Return the calls that can be retried, and those of `needing` that have no dead letter."""
     lost: set[str] = set()
-    doubted = [call for call in calls if call.id in missing]
+    doubted = [call for call in calls if call.id in needing]
     for (network, name), some in by_socket(control, doubted).items():
         ids: set[str] = {call.id for call in some}
         lost |= ids - dead_letters(control, dead_queue(f"{network}.{name}"), ids).keys()
@@ -402,28 +414,49 @@ def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
 def remove(control: Control, calls: Sequence[Call]) -> int:
     """Delete failed calls with their dead letters; return their number.
 
+    For the gathers and joins that wait for them, they end as cancelled calls do.
+
     Raises:
+        Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
         TimedOut: the dead letter of one has not reached its queue.
     """
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
-    letters: dict[str, list[str]] = {}
+    letters: dict[str, list[tuple[Call, Message]]] = {}
     for (network, name), some in by_socket(control, calls).items():
-        dead, chosen = dead_queue(f"{network}.{name}"), {call.id for call in some}
+        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
         # In the order of the queue: what is at its front is found at once.
-        letters[dead] = [name for name in dead_letters(control, dead, chosen) if name in chosen]
-    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=letters)
-    for dead, names in letters.items():
-        for name in names:
-            control.broker.remove(dead, name)
-    gone = Counter({name: 1 for names in letters.values() for name in names})
+        found = dead_letters(control, dead_queue(queue), set(chosen)).values()
+        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
+    gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
+    present, _ = by_removed_socket(control, [call for call in calls if call.id not in gone])
+    stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
+    calls = [call for call in calls if call.id not in stranded]
+    if not calls:
+        _refuse_stranded([*stranded.values()])
+    dead = [dead_queue(queue) for queue in letters]
+    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+    for queue, pairs in letters.items():
+        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
+        for call, _ in pairs:
+            control.broker.remove(dead_queue(queue), call.id)
     for call in calls:
         call_filter = CallFilter(call_id=call.id)
         gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
     for number, some in numbers.items():
         count = sum(gone[call.id] for call in some)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
+    _refuse_stranded([*stranded.values()])
     return gone.total()
+
+
+def _refuse_stranded(calls: Sequence[Call]) -> None:
+    """Refuse awaited calls without a dead letter, which alone has their place in the gather or join."""
+    if calls:
+        raise Refused(
+            f"a gather or join waits for call {calls[0].id}, whose dead letter is gone",
+            remedy=f"restore it with `flowctl undo`, or end the run: flowctl cancel --run {calls[0].run_id}",
+        )
 
 
 def of_run(control: Control, calls: Sequence[Call]) -> list[Call]:

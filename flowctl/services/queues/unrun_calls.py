@@ -17,12 +17,12 @@ from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.failpoints import reach
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
 from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, parked_queue, with_queue
-from flowctl.planning.unrun_calls import Destination, UnrunCall, timed_out
+from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
 
@@ -69,6 +69,30 @@ def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message
 def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of those dead letters that the broker made."""
     _end(control, dead, pages, None)
+
+
+def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]]) -> None:
+    """Let gathers and joins no longer wait for these failed calls of the socket with this queue."""
+    if not (letters := [(call, letter) for call, letter in letters if letter.gathers]):
+        return
+    network, _, name = queue.partition(".")
+    destinations, traffic = _Destinations(control, network), control.store.traffic
+    if (socket := destinations.sockets.get(name)) is None:
+        return
+    cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
+    ids = [call.id for call, _ in letters]
+    fired, passed = traffic.joins.find_fired(ids), traffic.streams.counts(ids)
+    present = {"network": network, "socket": name, "finished_at": control.clock.now()}
+    ends = {
+        call.id: given_up(
+            letter, replace(call, **present), destinations.of(letter.origin or queue), socket,
+            destinations.plugs, has_fired=call.id in fired, passed=passed.get(call.id, 0),
+        )
+        for call, letter in letters
+        if call.id not in cancelled
+    }  # fmt: skip
+    traffic.unrun_calls.give_up(ends)
+    _publish(control, [sent for after in ends.values() for sent in after.outgoing], ())
 
 
 def end_overdue_values(control: Control, socket: Socket) -> float:

@@ -6,13 +6,14 @@ worker from running the call, and its outcome replaces them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec import structs
 
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.joining import ExpiredValue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
@@ -20,6 +21,7 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state.calls.call_owners import leased_ids
+from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
@@ -93,6 +95,12 @@ class UnrunCalls(Repository):
         committed = write_commit(self.database, batch)
         answers = [(v.slot.message, _answer(ended)) for v, ended in zip(values, batch, strict=True)]
         return Consequences(_outgoing(batch, committed), [*answers, *committed.answers])
+
+    @writing
+    def give_up(self, ends: Mapping[CallId, Aftermath]) -> None:
+        """Write what follows from failed calls that a user deletes."""
+        put(self.database, [(id_, sent) for id_, after in ends.items() for sent in after.outgoing])
+        write_omissions(self.database, [call for after in ends.values() for call in after.records])
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those that were cancelled without a worker for another reason."""
