@@ -7,17 +7,20 @@ scheduler, else it is the default. It is stored in the state database.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from math import inf
 
-from flowctl.errors import BrokerUnavailable, InvalidInput
+from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.retention import AGES, OF_NETWORKS, VALUES, Age, Collected
-from flowctl.model.networks.flow import Track
-from flowctl.model.networks.naming import nearest, socket_queue
+from flowctl.model.networks.flow import PlugKind, Track
+from flowctl.model.networks.naming import dead_queue, nearest, socket_queue
+from flowctl.model.states import CallStatus
 from flowctl.services import change_log
 from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import orphaned_queues, trash
 from flowctl.services.records import call_changes
 from flowctl.services.values import collection
@@ -91,7 +94,7 @@ def survey(control: Control, ages: Sequence[Age], network: str = "") -> list[Col
             age,
             collection.count_unused(control)
             if age.kind == VALUES
-            else control.store.retention.older(age.kind, _before(now, age), network),
+            else _count_older(control, age.kind, _before(now, age), network),
         )
         for age in ages
     ]
@@ -169,6 +172,31 @@ def _before(now: datetime, age: Age) -> datetime:
     return now - timedelta(seconds=age.seconds)
 
 
+def _count_older(control: Control, kind: str, before: datetime, network: str) -> int:
+    retriable = _retriable_sockets(control, before, network) if kind == "calls" else ()
+    return control.store.retention.older(kind, before, network, retriable)
+
+
+def _retriable_sockets(control: Control, before: datetime, network: str) -> set[str]:
+    """Return the sockets, as they are recorded, whose older failed calls may have dead letters.
+
+    With RabbitMQ a queue seems empty while it is read. So its depth counts only for a socket with an error
+    plug, whose failures seldom become dead letters.
+    """
+    older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
+    if not (calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))):
+        return set()
+    flows, places = control.store.flows, renamed_queues.present_sockets(control, calls)
+    sockets = {(socket.network, socket.name) for socket in flows.sockets()} & {*places.values()}
+    plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
+    handled = sockets & {(plug.network, plug.spec.source) for plug in plugs}
+    if dead := {dead_queue(".".join(place)): place for place in handled}:
+        with suppress(BrokerUnavailable, Denied):
+            depths = control.broker.depth(dead)
+            sockets -= handled - {dead[queue] for queue, depth in depths.items() if depth.total}
+    return {f"{call.network}.{call.socket}" for call in calls if places[call.id] in sockets}
+
+
 def _collection_row(age: Age, count: int) -> Collected:
     return Collected(kind=age.kind, older_than=age.seconds, who=age.who, count=count)
 
@@ -203,9 +231,9 @@ def _remove_calls(
     if with_cancellations:
         traffic.cancels.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
     traffic.entries.expire(before, network)
-    total, gone = 0, BATCH
+    total, gone, retriable = 0, BATCH, _retriable_sockets(control, before, network)
     while gone == BATCH and control.clock.monotonic() < deadline:
-        gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations)
+        gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations, retriable=retriable)
         total += gone
     if gone < BATCH:
         _remove_unused_tags(control, before, network)

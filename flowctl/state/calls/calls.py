@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -35,6 +35,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     StreamValueRow,
 )
+from flowctl.state.records.retention import expired_calls
 from flowctl.state.records.tags import calls_tagged, forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
@@ -427,11 +428,11 @@ class Calls(Repository):
         return conditions_of(self.database, call_filter)
 
     def expire(
-        self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False
-    ) -> int:
-        """Delete at most `limit` calls (of a network) that ended earlier, and return their number."""
-        where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
-        where += within(CallRow, network=network)
+        self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False,
+        retriable: Collection[str] = (),
+    ) -> int:  # fmt: skip
+        """Delete at most `limit` of the `expired_calls` (of a network), and return their number."""
+        where = expired_calls(before, network, retriable)
         return self._delete_all(where, limit, with_cancellations)
 
     def _delete_all(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:

@@ -17,6 +17,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
 from flowctl.state.db.tables import CounterRow
 from flowctl.state.db.traffic_tables import EventRow
+from flowctl.state.records.retention import event_may_expire
 
 
 class Events(Repository):
@@ -157,7 +158,8 @@ class Events(Repository):
 
     @writing
     def _expire(self, before: datetime, network: str) -> tuple[int, bool]:
-        return expire(self.database, EventRow, before, *within(EventRow, network=network))
+        where = [*within(EventRow, network=network), event_may_expire()]
+        return expire(self.database, EventRow, before, *where)
 
 
 def _by_index(kind: str) -> list[Any]:

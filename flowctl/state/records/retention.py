@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any
 
 from msgspec import structs
+from peewee import SQL, fn
 
+from flowctl.model.calls.call_events import GATHER
 from flowctl.model.cluster.retention import Age
-from flowctl.model.states import TERMINAL
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.db.canvas_tables import CanvasFailureRow
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import count, delete, insert, load, update, within
 from flowctl.state.db.traffic_tables import (
+    IS_UNFINISHED,
     CallRow,
     EventRow,
+    FiringRow,
+    StreamValueRow,
     JournalRow,
     RetentionRow,
     SampleRow,
@@ -63,12 +69,51 @@ class Retention(Repository):
             insert(self.database, RetentionRow, [structs.asdict(age)])
 
     @reading
-    def older(self, kind: str, before: datetime, network: str = "") -> int:
-        """Return how many records would be deleted; open calls never are."""
+    def older(
+        self, kind: str, before: datetime, network: str = "", retriable: Collection[str] = ()
+    ) -> int:
+        """Return how many records would be deleted; see `expired_calls`."""
         table = _TABLES[kind]
         if table is JournalRow:
             return count(self.database, table, *expired_changes(self.database, before, network))
         where = [table.at < before, *(within(table, network=network) if network else [])]
         if table is CallRow:
-            where.append(CallRow.status.in_(sorted(TERMINAL)))
+            where = expired_calls(before, network, retriable)
+        elif table is EventRow:
+            where.append(event_may_expire())
         return count(self.database, table, *where)
+
+
+def expired_calls(before: datetime, network: str, retriable: Collection[str]) -> list[Any]:
+    """Return the conditions for the calls that ended earlier, except failures whose retry needs stored state.
+
+    `retriable` are the sockets (`network.processor.socket`) whose failed calls may have dead letters.
+    All failed calls of such a run are kept, since those of its canvases have a part of that state.
+    """
+    where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
+    # A retried call keeps its `at`, and the events of its run must outlast its outputs.
+    where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
+    if retriable:
+        failed = CallRow.alias("failed")
+        gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
+        needs_state = failed.run_id.in_(gathered)
+        for table in (FiringRow, StreamValueRow, CanvasFailureRow):
+            needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
+        runs = failed.select(failed.run_id).where(
+            SQL(IS_UNFINISHED),
+            failed.status == CallStatus.FAILED,
+            failed.network.concat(".").concat(failed.socket).in_(sorted(retriable)),
+            needs_state,
+        )
+        where.append((CallRow.status != CallStatus.FAILED) | CallRow.run_id.not_in(runs))
+    return [*where, *within(CallRow, network=network)]
+
+
+def event_may_expire() -> Any:
+    """Return the condition that no retry depends on an event."""
+    calls = CallRow.select(SQL("1")).where(CallRow.run_id == EventRow.run_id)
+    return ~(_is_of_gather() & fn.EXISTS(calls))
+
+
+def _is_of_gather() -> Any:
+    return EventRow.kind == GATHER
