@@ -14,7 +14,12 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation, after_failure, after_removal
+from flowctl.model.calls.failed_tickets import (
+    Aftermath,
+    after_cancellation,
+    after_failure,
+    after_removal,
+)
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, as_json, keep
 from flowctl.model.calls.joining import (
     JOIN_TIMEOUT,
@@ -33,7 +38,14 @@ from flowctl.model.calls.plug_messages import (
     with_whole_input,
 )
 from flowctl.model.calls.scatters import Scatter
-from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, Tickets, at_stream_end, branch, reason_of
+from flowctl.model.calls.tickets import (
+    ABSENT,
+    FAILED_HERE,
+    Tickets,
+    at_stream_end,
+    branch,
+    reason_of,
+)
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Socket, Track

@@ -184,7 +184,9 @@ def _retriable_sockets(control: Control, before: datetime, network: str) -> set[
     plug, whose failures seldom become dead letters.
     """
     older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
-    if not (calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))):
+    if not (
+        calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))
+    ):
         return set()
     flows, places = control.store.flows, renamed_queues.present_sockets(control, calls)
     sockets = {(socket.network, socket.name) for socket in flows.sockets()} & {*places.values()}
@@ -233,7 +235,9 @@ def _remove_calls(
     traffic.entries.expire(before, network)
     total, gone, retriable = 0, BATCH, _retriable_sockets(control, before, network)
     while gone == BATCH and control.clock.monotonic() < deadline:
-        gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations, retriable=retriable)
+        gone = traffic.calls.expire(
+            before, BATCH, network, with_cancellations=with_cancellations, retriable=retriable
+        )
         total += gone
     if gone < BATCH:
         _remove_unused_tags(control, before, network)

@@ -20,10 +20,10 @@ from flowctl.state.db.traffic_tables import (
     CallRow,
     EventRow,
     FiringRow,
-    StreamValueRow,
     JournalRow,
     RetentionRow,
     SampleRow,
+    StreamValueRow,
     TrashRow,
 )
 from flowctl.state.networks.journal import expired_changes

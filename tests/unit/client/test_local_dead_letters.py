@@ -1,0 +1,233 @@
+"""Gathers and joins when a failed call is deleted, edited, or retried after its retention time."""
+
+from contextlib import contextmanager
+
+import pytest
+import yaml
+
+from flowctl import LocalFlow
+from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Payload
+from flowctl.model.cluster.retention import Age
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import calls, cancellations, replays
+from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.records import retention
+from tests.unit.client.test_local_gathers import plug, repair, waiting
+
+CODE = """
+import os
+def same(x): return x
+def each(xs): yield from xs
+def price(x):
+    assert x != 2 or os.environ.get("REPAIRED")
+    return 10 * x
+def prices(xs): yield from map(price, xs)
+def total(xs): return sum(map(price, xs))
+def pair(a, b): return [a, b]
+def priced_pair(a, b): return [price(a), b]
+"""
+SOCKETS = {"each": "each", "price": "price", "all": "same"}
+BY_ID = {"each": "each", "join": {"task": "pair", "join": {"by": "id", "timeout": "5s"}}}
+FORK = ["each left", "each right delay=20s", "left join argument=a", "right join argument=b"]
+FORKED = {"each": "each", "left": "same", "right": "same", "all": "same"}
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    monkeypatch.delenv("REPAIRED", raising=False)
+
+    @contextmanager
+    def started(sockets, plugs):
+        processor = {"source": {"code": CODE}, "sockets": sockets}
+        recipe = {"network": "n", "processors": {"p": processor}, "plugs": list(map(plug, plugs))}
+        (tmp_path / "n.yaml").write_text(yaml.safe_dump(recipe))
+        with LocalFlow() as flow:
+            flow.load(tmp_path / "n.yaml")
+            yield flow
+            flow.failures()
+
+    return started
+
+
+def gather(on_failure, source="price"):
+    return f"{source} all gather=p.each on_failure={on_failure}"
+
+
+def errors(flow, socket=""):
+    return replays.failures(flow._control, replays.Choice(socket=socket))
+
+
+def listed(flow):
+    return sorted((call.socket, call.failure.type) for call in errors(flow))
+
+
+def remove(flow, socket=""):
+    replays.remove(flow._control, errors(flow, socket))
+    flow.resume()
+
+
+def progress(flow, run):
+    return RunProgress(flow._control, run.id).check()
+
+
+def collect(flow):
+    """Delete what retention deletes, and return the records that are left."""
+    flow.advance(120)
+    ages = [Age(kind=kind, seconds=60) for kind in ("calls", "events")]
+    expected = retention.survey(flow._control, ages)[0]
+    assert retention.collect(flow._control, ages)[0] == expected
+    return [(call.socket, call.status) for call in calls.page(flow._control, CallFilter())[0]]
+
+
+def test_a_run_stays_partial_when_its_failure_is_deleted(start):
+    with start(SOCKETS, ["each price", gather("omit")]) as flow:
+        run = flow.send("p.each", [1, 2, 3])
+        remove(flow)
+        assert run.trace().partial
+        assert (flow.results("p.all"), listed(flow)) == ([[10, 30]], [])
+
+
+def test_a_value_that_is_cancelled_in_a_join_makes_its_run_partial(start):
+    with start(BY_ID | {"all": "same"}, ["each join argument=a", gather("omit", "join")]) as flow:
+        run = flow.send("p.each", [{"id": 1}])
+        (value,), _ = calls.page(flow._control, CallFilter(status=(CallStatus.WAITING,)))
+        cancellations.request(flow._control, value.id)
+        flow.resume()
+        assert flow.results("p.all") == [[]]
+        assert "is partial" in progress(flow, run).sentence
+
+
+@pytest.mark.parametrize("on_failure", ["wait", "fail"])
+def test_a_gather_fails_once_when_an_awaited_failure_is_deleted(start, on_failure):
+    plugs = ["each price", gather(on_failure), "all report on=error"]
+    with start(SOCKETS | {"report": "same"}, plugs) as flow:
+        flow.send("p.each", [1, 2, 3])
+        remove(flow, "p.price")
+        assert listed(flow) == [("p.all", "incomplete")]
+        assert (flow.results("p.all"), len(flow.results("p.report"))) == ([], 1)
+
+
+def test_a_gather_that_has_failed_does_not_fail_again(start):
+    with start(SOCKETS, ["each price", gather("fail")]) as flow:
+        flow.send("p.each", [2])
+        remove(flow)
+        assert listed(flow) == []
+
+
+@pytest.mark.parametrize("source", ["price", "prices"])
+def test_a_join_is_skipped_when_an_awaited_failure_is_deleted(start, source):
+    sockets = {"fork": "same", "price": "price", "prices": {"stream": True}, "join": "pair"}
+    plugs = [f"fork {source}", f"{source} join argument=a", "fork join argument=b"]
+    with start(sockets, plugs) as flow:
+        flow.send("p.fork", 2 if source == "price" else [1, 2])
+        assert waiting(flow)
+        remove(flow)
+        assert (waiting(flow), listed(flow)) == ([], [])
+
+
+def test_only_the_outer_gather_fails_when_the_failure_of_a_gather_is_deleted(start):
+    plugs = ["each inner", "inner total gather=p.inner on_failure=wait", gather("wait", "total")]
+    with start(SOCKETS | {"inner": "each", "total": "total"}, plugs) as flow:
+        flow.send("p.each", [[1], [1, 2]])
+        remove(flow)
+        assert listed(flow) == [("p.all", "incomplete")]
+
+
+def test_a_gather_fails_when_the_failure_of_its_stream_is_deleted(start):
+    sockets = {"each": {"task": "prices", "stream": True}, "all": "same"}
+    with start(sockets, [gather("wait", "each")]) as flow:
+        flow.send("p.each", [1, 2])
+        remove(flow)
+        assert listed(flow) == [("p.all", "incomplete")]
+
+
+def test_an_awaited_failure_without_its_letter_stays_until_its_run_is_cancelled(start):
+    with start(SOCKETS, ["each price", gather("wait")]) as flow:
+        run, control = flow.send("p.each", [1, 2, 3]), flow._control
+        control.broker.purge(replays.dead_queue("n.p.price"))
+        for act in (replays.retry, replays.remove):
+            with pytest.raises(Refused, match="whose dead letter is gone"):
+                act(control, errors(flow))
+        chosen, (note,) = replays.retriable(control, errors(flow))
+        assert not chosen
+        assert "dead letters are gone" in note
+        cancellations.request_run(control, run.id)
+        remove(flow)
+        assert (waiting(flow), listed(flow)) == ([], [])
+
+
+@pytest.mark.parametrize("plugs", [[], ["join report on=error"]])
+def test_an_edited_value_keeps_its_argument_in_a_join_by_a_field(start, plugs):
+    with start(BY_ID | {"report": "same"}, ["each join argument=a", *plugs]) as flow:
+        flow.send("p.each", [{"id": 1}])
+        flow.advance(10)
+        replays.retry(flow._control, errors(flow), Payload(b'{"id":3}'), named=True)
+        flow.send("p.join", {"id": 3, "b": 1}, argument="b")
+        assert flow.results("p.join") == [[{"id": 3}, {"id": 3, "b": 1}]]
+
+
+def test_an_edited_value_returns_to_the_join_of_its_fork(start):
+    sockets = FORKED | {"join": {"task": "pair", "join": {"timeout": "5s"}}}
+    with start(sockets, [*FORK, gather("wait", "join")]) as flow:
+        flow.send("p.each", [1])
+        flow.advance(18)
+        replays.retry(flow._control, errors(flow), Payload(b"7"), named=True)
+        flow.advance(3)
+        assert flow.results("p.all") == [[[7, 1]]]
+
+
+def test_a_run_is_not_done_while_a_gather_without_values_waits(start, monkeypatch):
+    sockets = FORKED | {"join": {"task": "pair", "join": {"timeout": "5s"}}}
+    with start(sockets, [*FORK, gather("wait", "join")]) as flow:
+        run = flow.send("p.each", [1])
+        flow.advance(60)
+        assert not progress(flow, run).done
+        repair(flow, monkeypatch)
+        assert progress(flow, run).done
+
+
+@pytest.mark.parametrize(("on_failure", "is_done"), [("wait", False), ("omit", True)])
+def test_a_run_whose_only_value_failed(start, on_failure, is_done):
+    with start(SOCKETS, ["each price", gather(on_failure)]) as flow:
+        run = flow.send("p.each", [2])
+        assert progress(flow, run).done is is_done
+        cancellations.request_run(flow._control, run.id)
+        assert progress(flow, run).done
+
+
+def test_a_failed_gather_keeps_its_values_beyond_the_retention_time(start, monkeypatch):
+    with start({"each": "each", "all": "total"}, [gather("wait", "each")]) as flow:
+        flow.send("p.each", [1, 2, 3])
+        assert collect(flow) == [("p.all", CallStatus.FAILED)]
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == [60]
+        assert collect(flow) == []
+
+
+def test_a_failed_join_keeps_its_values_beyond_the_retention_time(start, monkeypatch):
+    with start({"join": {"task": "priced_pair", "join": "zip"}}, []) as flow:
+        flow.send("p.join", 2, argument="a")
+        flow.send("p.join", 5, argument="b")
+        collect(flow)
+        repair(flow, monkeypatch)
+        assert (flow.results("p.join"), waiting(flow)) == ([[20, 5]], [])
+
+
+def test_a_retry_is_still_late_after_the_retention_time(start, monkeypatch):
+    with start(SOCKETS, ["each price", gather("omit")]) as flow:
+        flow.send("p.each", [2])
+        collect(flow)
+        repair(flow, monkeypatch)
+        assert calls.page(flow._control, CallFilter(socket="p.all"))[0][0].is_omitted
+        assert collect(flow) == []
+        assert not flow._control.store.dump()["event"]
+
+
+def test_failures_that_need_no_state_or_have_no_letter_expire(start):
+    plugs = ["each total gather=p.each on_failure=wait", "total all on=error"]
+    with start(SOCKETS | {"total": "total"}, plugs) as flow:
+        flow.send("p.each", [1, 2])
+        flow.send("p.price", 2)
+        assert collect(flow) == []
