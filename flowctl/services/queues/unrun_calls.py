@@ -73,20 +73,20 @@ def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]])
 
 def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]]) -> None:
     """Let gathers and joins no longer wait for these failed calls of the socket with this queue."""
-    if not (letters := [(call, letter) for call, letter in letters if letter.gathers]):
+    (network, _, name), traffic = queue.partition("."), control.store.traffic
+    if not (letters and traffic.unrun_calls.collectors(network).by_name):
         return
-    network, _, name = queue.partition(".")
-    destinations, traffic = _Destinations(control, network), control.store.traffic
+    destinations = _Destinations(control, network)
     if (socket := destinations.sockets.get(name)) is None:
         return
     cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
     ids = [call.id for call, _ in letters]
-    fired, passed = traffic.joins.find_fired(ids), traffic.streams.counts(ids)
+    fired, passed = traffic.joins.find_fired(ids), traffic.streams.passed(ids)
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
     ends = {
         call.id: given_up(
             letter, replace(call, **present), destinations.of(letter.origin or queue), socket,
-            destinations.plugs, has_fired=call.id in fired, passed=passed.get(call.id, 0),
+            destinations.plugs, has_fired=call.id in fired, passed=passed[call.id].count,
         )
         for call, letter in letters
         if call.id not in cancelled

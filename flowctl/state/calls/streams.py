@@ -34,18 +34,13 @@ class Streams(Repository):
     """Values of streams."""
 
     @reading
-    def counts(self, ids: Sequence[CallId]) -> dict[CallId, int]:
-        """Return the number of values of those calls that have passed on some; it reads no payloads."""
-        rows = look_up(self.database, _LAST, [(id_,) for id_ in ids])
-        return {call_id: last + 1 for call_id, last in rows}
-
-    @reading
     def passed(self, ids: Sequence[CallId]) -> dict[CallId, Passed]:
         """Return what each of these calls has passed on."""
-        counts = self.counts(ids)
-        found = {id_: Passed(counts.get(id_, 0)) for id_ in ids}
+        found = dict.fromkeys(ids, Passed())
+        for call_id, last in (rows := look_up(self.database, _LAST, [(id_,) for id_ in ids])):
+            found[call_id] = Passed(last + 1)
         for call_id, checked, checksum in look_up(
-            self.database, _CHECKSUM, [(id_,) for id_ in counts]
+            self.database, _CHECKSUM, [row[:1] for row in rows]
         ):
             found[call_id] = Passed(found[call_id].count, checked, bytes(checksum))
         return found
