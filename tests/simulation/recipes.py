@@ -37,7 +37,7 @@ REAL: Durations = {
     "delay": 0.5,
     "linger": 7,
     "cancel": 3600,
-    "decision": 10,
+    "decision": 15,
     "quiet": 1,
     "longest": 2,
     "partner": 45,

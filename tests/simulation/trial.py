@@ -114,9 +114,13 @@ class Trial:
                 has_acted |= bool(self._name(approval.socket)) and self._decide(approval)
         if any(node.cancels == "delayed" for node in nodes.values()):
             for call_id in self._delayed_to_cancel():
-                cancellations.request(self._control, call_id)
+                self._cancel(call_id)
                 has_acted = True
         return has_acted
+
+    def _cancel(self, call_id: str) -> None:
+        with suppress(Refused):  # an earlier request has ended it since it was listed
+            cancellations.request(self._control, call_id)
 
     def _delayed_to_cancel(self) -> list[str]:
         """Return IDs as `flowctl queue peek` shows them: not every delayed call has a record."""
@@ -135,7 +139,7 @@ class Trial:
         value = value_of(approval.value, self._control) if approval.value else None
         verdict = values.verdict(node, value, is_repaired=self.is_repaired)
         if verdict == "cancel":
-            cancellations.request(self._control, approval.id)
+            self._cancel(approval.id)
         elif verdict != "ignore":
             decision = Verdict.APPROVED if verdict == "approve" else Verdict.REJECTED
             approvals.decide(self._control, approval.id, decision)
