@@ -82,9 +82,9 @@ class RunProgress:
                 self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
-        return self._done_state(
-            next((why for why in unrun if why and why.type != SKIPPED.type), None), omitted
-        )
+        failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
+        failed = sum(call.status is CallStatus.FAILED and not call.is_unrun for call in found)
+        return self._done_state(failure, omitted, failed)
 
     def _check_consumers(self, names: set[str]) -> None:
         if self._is_awaited:
@@ -101,8 +101,10 @@ class RunProgress:
             raise unrecorded
         return self._done_state(answer.failure)
 
-    def _done_state(self, failure: Failure | None, omitted: Call | None = None) -> ConditionState:
-        outcome = "done"
+    def _done_state(
+        self, failure: Failure | None, omitted: Call | None = None, failed: int = 0
+    ) -> ConditionState:
+        outcome = f"over: {plural(failed, 'call')} failed" if failed else "done"
         if omitted and omitted.failure:
             outcome = f"partial: {omitted.socket}: {omitted.failure.message}"
         reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""

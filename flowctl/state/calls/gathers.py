@@ -44,7 +44,7 @@ _CONTINUED = "continued"
 """The event of a gather that was complete without the result of a failed call, whose retry is then late."""
 _HAS_CONTINUED = f"SELECT object FROM event WHERE object = {{0}} AND action = '{_CONTINUED}'"
 _LONGEST_PATH = 100
-_LATE = Failure(type=OMITTED, message="its gather or join has continued without it")
+_NOT_AWAITED = Failure(type=OMITTED, message="its gather or join does not wait for it")
 
 
 class _Leaf(NamedTuple):
@@ -316,7 +316,7 @@ def _end_late(
     write_calls(database, [fresh[CallId(id_)].call for id_ in late if id_ in fresh])
     take(database, sorted(late))
     absent = {id_ for id_, slot in late.items() if slot.message.content_type == ABSENT}
-    for failure, ids in ((SKIPPED, absent), (_LATE, late.keys() - absent)):
+    for failure, ids in ((SKIPPED, absent), (_NOT_AWAITED, late.keys() - absent)):
         for some in chunks(sorted(ids)):
             update(
                 database, CallRow, [CallRow.id.in_(some)],

@@ -111,3 +111,10 @@ def test_spec_stored_without_the_new_fields_equals_its_recipe() -> None:
         assert field in stored
         stored = stored.replace(field, b"")
     assert diff(decoding.decode(stored, NetworkSpec), spec).is_empty
+
+
+@pytest.mark.parametrize(("argument", "count"), [("x", 1), ("y", 0)])
+def test_two_lists_of_one_generator_for_one_input_are_warned_of(argument, count):
+    gather = "{{from: p.{}, to: p.j, gather: p.a, on_failure: wait, argument: {}}}"
+    spec = network("p.a -> p.b", gather.format("a", "x"), gather.format("b", argument))
+    assert sum("once for each of their lists" in text for text in default_warnings(spec)) == count
