@@ -41,6 +41,11 @@ def add_options(flow: Flow, random: Random) -> None:
         (options.processors, 0.35),
         (options.sizes, 0.12),
         (options.ending, 0.15),
+        (options.side_debounce, 0.06),
+        (options.side_join, 0.05),
+        (options.side_backlog, 0.05),
+        (options.serial_canvas, 0.1),
+        (options.side_retry, 0.05),
     ):
         if random.random() < share:
             add()
@@ -275,3 +280,66 @@ class _Options:
     def ending(self) -> None:
         has_streams = any(n.is_stream and "broken" in n.failures for n in self._flow.nodes.values())
         self._flow.ending = "unstream" if has_streams else "cancel"
+
+    # These cases need so many conditions at once that the independent choices above almost never meet them.
+
+    def _add(self, kind: str = "task", **fields: Any) -> Node:
+        name = f"s{len(self._flow.nodes)}"
+        node = self._flow.nodes[name] = Node(name, kind, **fields)
+        return node
+
+    def _connect(self, source: Node, target: Node, **fields: Any) -> None:
+        self._flow.plugs.append(Plug(source.name, target.name, **fields))
+
+    def _scatters(self) -> list[Node]:
+        """Return the generators that can have several values, and take a further plug."""
+        generators = self._nodes("generator", share=1)
+        return [n for n in generators if n.network == HOME and not n.is_step and max(n.table) > 1]
+
+    def side_debounce(self) -> None:
+        """Debounce the values of a gathered generator on a branch that leads to no gather."""
+        gathered = {plug.gather for plug in self._flow.plugs}
+        if generators := [node for node in self._scatters() if node.name in gathered]:
+            last = self._add(keys={"debounce": {"wait": "quiet"}})
+            self._connect(self._random.choice(generators), last)
+
+    def side_join(self) -> None:
+        """Fork and join the values of a generator, while retries change their order on one branch."""
+        if generators := self._scatters():
+            generator = self._random.choice(generators)
+            late = self._add(keys={"retry": {"max": 1, "backoff": "backoff"}})
+            late.failures = ("once", "")
+            keys = self._random.choice(({}, {"join": {"by": "run"}}))
+            join = self._add(keys=keys, parameters=("a", "b"))
+            self._connect(generator, late)
+            self._connect(late, join, argument="a")
+            self._connect(generator, join, argument="b")
+
+    def side_backlog(self) -> None:
+        """Send more values to a slow limit than the length of its plug allows."""
+        entry = self._flow.nodes["s0"]
+        generator = self._add("generator", table=(5,), keys={"stream": self._chance(0.5)})
+        limit = {"rate": {"calls": 1, "per": "turn"}}
+        slow = self._add(processor="wide", keys={"limit": limit})
+        self._connect(entry, generator)
+        self._connect(generator, slow, keys={"queue": {"max_length": 1}})
+
+    def serial_canvas(self) -> None:
+        """Limit a pipeline whose last step waits for a retry. If `plan` accepts that, it must hold."""
+        for node in self._nodes("pipeline", share=1):
+            last = self._flow.nodes[node.steps[-1]]
+            if not {"queue", "fair"} & node.keys.keys() and not last.failures:
+                node.keys["limit"] = {"concurrency": 1}
+                last.keys["retry"] = {"max": 1, "backoff": "backoff"}
+                last.failures = ("once",)
+
+    def side_retry(self) -> None:
+        """Break a function two steps before a gather, so that a retried value has further to go."""
+        if generators := self._scatters():
+            generator = self._random.choice(generators)
+            broken = self._add(failures=("broken", ""))
+            step, side, last = self._add(), self._add(), self._add()
+            self._connect(generator, broken)
+            self._connect(broken, step)
+            self._connect(step, side)
+            self._connect(step, last, gather=generator.name)
