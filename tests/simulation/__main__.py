@@ -6,6 +6,7 @@ import argparse
 import multiprocessing
 import os
 import shutil
+import signal
 import sys
 import tempfile
 import time
@@ -19,6 +20,9 @@ from tests.servers.rabbitmq import RabbitServer
 from tests.simulation import daemons, local, report
 from tests.simulation.course import Outcome
 from tests.simulation.grammar import draw
+
+_MOST_SECONDS = 60
+"""CPU time after which a flow counts as endless."""
 
 
 def main() -> int:
@@ -41,7 +45,16 @@ def main() -> int:
 
 
 def _simulate(seed: int) -> Outcome:
-    return local.simulate(draw(seed))
+    signal.signal(signal.SIGPROF, _interrupt)
+    signal.setitimer(signal.ITIMER_PROF, _MOST_SECONDS, 1.0)
+    try:
+        return local.simulate(draw(seed))
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+def _interrupt(_number: int, _frame: object) -> None:
+    raise TimeoutError("the flow does not end")
 
 
 def _collect(title: str, outcomes: Iterable[Outcome], *, keep_going: bool) -> list[Outcome]:

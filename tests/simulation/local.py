@@ -18,7 +18,7 @@ from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.naming import DEAD
 from flowctl.services.local import run_recipe
 from flowctl.services.monitoring import waits
-from tests.simulation import course, functions
+from tests.simulation import course, functions, refusals
 from tests.simulation.course import Outcome
 from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
@@ -66,7 +66,8 @@ def _run(flow: Flow, order: int) -> Outcome:
     with _local_runtime(order) as runtime:
         try:
             if reason := runtime.apply(flow):
-                return Outcome(flow, refusal=reason)
+                false = list(refusals.violations(flow, reason))
+                return Outcome(flow, refusal="" if false else reason, violations=false)
             runtime.reload()
             return course.run(runtime, [flow])[0]
         except Exception as error:  # noqa: BLE001 - it is reported with its flow
