@@ -43,6 +43,8 @@ from flowctl.text.formatting import plural
 MOST_KNOWN = 2_000
 """The maximum number of message IDs that a move records to be undoable."""
 
+_HIDDEN_PAUSES = Backoff(0.1, 1.0, factor=2.5)
+
 PAGE = 500
 """The size of the first page of messages."""
 
@@ -364,20 +366,26 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
 
 def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
     """Send dead letters to a queue and return how many; those that do not fit wait for room."""
-    # With RabbitMQ a queue seems empty while another process, such as the scheduler, reads it.
-    for _ in poll(Backoff(0.2, 1.0, factor=5.0), attempts=3) if ids else ():
-        # Reopen the record first: an outcome of a call recorded as failed would be ignored.
-        control.store.traffic.retries.reopen(ids)
+    traffic = control.store.traffic
+    count = 0
+    left = list(ids)
+    # RabbitMQ hides some or all messages while another process reads the queue, and for a moment afterwards.
+    for _ in poll(_HIDDEN_PAUSES, attempts=5) if ids else ():
+        if count:  # those that were sent may have failed again
+            ended = {call.id for call in traffic.calls.ended_calls(left)}
+            left = [name for name in left if name not in ended]
+        else:  # first: an outcome of a call recorded as failed would be ignored
+            traffic.retries.reopen(ids)
         try:
-            count = queue_contents.move(control, dead, target, ids=ids)
+            count += queue_contents.move(control, dead, target, ids=left) if left else 0
         except PublishFailed as error:
             if not error.is_full:
                 raise
-            _delay_letters(control, dead, target, set(ids))
+            _delay_letters(control, dead, target, set(left))
             return len(ids)
-        if count:
-            return count
-    return 0
+        if count >= len(ids) or not left:
+            break
+    return count
 
 
 def _delay_letters(control: Control, dead: str, target: str, ids: Set[str]) -> None:

@@ -347,3 +347,15 @@ def test_a_gather_fails_with_the_gather_inside_it(start, monkeypatch):
         repair(flow, monkeypatch)
         assert flow.results("p.all") == [[[10, 20], [30]]]
         assert failure_types(flow) == ["superseded"]
+
+
+def test_a_retry_sends_dead_letters_that_were_hidden_for_a_moment(start, monkeypatch):
+    with start({"each": "each", "price": "price"}, ["each price"]) as flow:
+        flow.send("p.each", [2, 2])
+        broker = flow._control.broker
+        move = broker.move
+        monkeypatch.setattr(
+            broker, "move", lambda *queues, ids, limit: move(*queues, ids=ids, limit=1)
+        )
+        repair(flow, monkeypatch)
+        assert flow.results("p.price") == [20, 20]
