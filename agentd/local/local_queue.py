@@ -319,6 +319,8 @@ class LocalQueue:
 
     def _run_batch(self, members: list[ActiveCall]) -> None:
         for member in members:
+            if member.fetched is not None:  # another call with the same value may have deleted it
+                self._runners[member.route.queue].values.prepare(member)
             if not member.started_at:
                 member.start(self._clock.monotonic(), self._clock.now())
         batch = batch_of(members)

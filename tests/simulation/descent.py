@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import islice, permutations
 from typing import Any, NamedTuple
 
 from tests.simulation.graph import Flow, Node, Plug
@@ -89,21 +90,29 @@ class Forks:
         pairs_by_descent = "mode" not in join.join and join.join.get("by", "run") == "run"
         if not pairs_by_descent or not plugged >= set(join.parameters) - set(join.optional):
             return None
+        found = list(islice(self._forks_in(descent, join, plugged), 1))
+        for step in descent if found else ():
+            is_related = step.call is found[0].call or any(
+                is_within(one.descent, Step(other)) for one, other in permutations((step.call, found[0].call))
+            )  # fmt: skip
+            if not is_related and any(self._forks_in((step,), join, plugged)):
+                raise Unspecified("a value that descends from two forks of one join")
+        return found[0] if found else None
+
+    def _forks_in(self, descent: Descent, join: Node, plugged: set[str]) -> Iterator[Step]:
         for step in descent:
             node = step.call.node
             if self._has_fork_before_gather(node, join, plugged):
-                return Step(step.call)
-            if not self._forks(self._flow.leaving(node.name), join, plugged):
-                continue
-            always = self._flow.leaving(node.name, "result")
-            is_chosen = node.kind in ("router", "chooser") or not self._forks(always, join, plugged)
-            if is_chosen or step.index == FAILED:
-                raise Unspecified("a fork whose plugs do not all get a message")
-            if node.kind != "generator":
-                return Step(step.call)
-            if step.index is not None:
-                return step
-        return None
+                yield Step(step.call)
+            elif self._forks(self._flow.leaving(node.name), join, plugged):
+                always = self._flow.leaving(node.name, "result")
+                is_chosen = node.kind in ("router", "chooser")
+                if is_chosen or step.index == FAILED or not self._forks(always, join, plugged):
+                    raise Unspecified("a fork whose plugs do not all get a message")
+                if node.kind != "generator":
+                    yield Step(step.call)
+                elif step.index is not None:
+                    yield step
 
     def ends_behind(self, first: Plug, descent: Descent) -> set[Plug | str]:
         """Return the gathers, and the sockets of the joins, that a descent is inside of and that a plug leads to."""

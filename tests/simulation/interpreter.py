@@ -127,7 +127,7 @@ class Interpreter:
             raise Unspecified(self._open_retry)
         failed, self._failed = self._failed, []
         for call in failed:
-            self._call(call)
+            self._admit(call)
         return self._rest()
 
     def _rest(self) -> Expected:
@@ -178,10 +178,9 @@ class Interpreter:
         entry = (call.node.name, values.input_text(call.arguments))
         self._admitted[entry] += 1
         has_expired = self._started is not None and self._admitted[entry] > self._started[entry]
-        gathers = self._gathers_behind(call.node, call.descent)
         if can_expire and has_expired and not self._is_repaired:
             self._fail(call, "expired")
-        elif "debounce" in call.node.keys and all(own.state == "ended" for own in gathers):
+        elif "debounce" in call.node.keys and not self._gathers_behind(call.node, call.descent):
             self._debounced[call.node.name].append(call)
         else:
             self._call(call)
@@ -506,7 +505,7 @@ class Interpreter:
                 join: "handled" if is_handled else self._verdict_of_join(join, descent, end, verdicts)
                 for join, is_handled in joins.items()
             }  # fmt: skip
-            if not (linked := self._linked(found, descent)):
+            if not (linked := self._linked(found, descent, handled)):
                 break
             if end == "cancelled":
                 raise Unspecified("a cancellation before gathers that depend on each other")
@@ -514,13 +513,17 @@ class Interpreter:
         for collector, verdict in found.items():
             collector.verdicts.append((verdict, call if end == "failed" else None))
 
-    def _linked(self, verdicts: dict[Collector, str], descent: Descent) -> list[Collector]:
+    def _linked(
+        self, verdicts: dict[Collector, str], descent: Descent, handled: set[Plug]
+    ) -> list[Collector]:
         """Return the gathers that would omit a value, but lead to a gather or join that waits for it."""
         waiting = set()
         for own in (own for own, verdict in verdicts.items() if verdict in ("wait", "fail")):
             waiting |= set() if own.plug else {own.node.name}
             for plug in [own.plug] if own.plug else self._flow.leaving(own.node.name):
                 waiting |= self._forks.ends_behind(plug, descent)
+        if waiting & {*handled, *(plug.target for plug in handled if plug.argument)}:
+            raise Unspecified("a wait before a gather or join that an error plug has served")
         omitting = [gather for gather, verdict in verdicts.items() if verdict == "omit"]
         return [own for own in omitting if self._forks.ends_behind(own.plug, descent) & waiting]
 

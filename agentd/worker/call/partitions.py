@@ -59,7 +59,8 @@ def _with_ttl(call: ActiveCall) -> Message:
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
     """Return whether debounce applies. A repeat would supersede later values; a canvas or gather needs each call."""
     message = call.message
-    collectors = call.route.tickets(message, call.gathers).awaiting()
+    tickets = call.route.tickets(message, call.gathers)
+    collectors = (tickets.collectors.by_name[name] for name in tickets.held)
     is_needed = message.canvas or any(collector.generator for collector in collectors)
     is_repeat = message.attempt > 1 or message.replays
     return bool(partition or not path) and not (is_repeat or is_needed)

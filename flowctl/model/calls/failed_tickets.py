@@ -177,6 +177,9 @@ class _Decision:
         # The values that one of them holds back have tickets for those behind it.
         while further := self._linked(waiting) - waiting:
             waiting |= further
+        if self._is_final:  # a join is skipped, unless a gather before it never runs
+            gathers = [own for own in self._open if own.generator and own.name in waiting]
+            waiting &= set(self._gathers).union(*map(self._behind, gathers))
         return waiting
 
     def _linked(self, names: set[str]) -> set[str]:

@@ -2,7 +2,7 @@
 
 A failed call whose message is a dead letter is retried as the same call. If an error plug received the
 failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input;
-only a step of a canvas, and a stream that has passed on values, remain the same call.
+only a step of a canvas, and a stream, remain the same call.
 A failure that only reports others stands for these; see `reported_failures`.
 """
 
@@ -304,7 +304,7 @@ def _retry(
             )
             if pointer := pointers.get(call.id):
                 message = _in_canvas(control, call, message, pointer)
-            elif passed[call.id].count:  # another call would pass these values on again
+            elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
                 message = _as_same_call(control, call, message)
             _send(control, socket, as_late(message, around))
             if message.id != call.id:

@@ -359,3 +359,12 @@ def test_a_retry_sends_dead_letters_that_were_hidden_for_a_moment(start, monkeyp
         )
         repair(flow, monkeypatch)
         assert flow.results("p.price") == [20, 20]
+
+
+def test_a_retried_stream_does_not_run_its_gather_again(start, monkeypatch):
+    sockets = {"prices": {"stream": True}, "all": "same", "alarm": "same"}
+    plugs = ["prices all gather=p.prices on_failure=omit", "prices alarm on=error"]
+    with start(sockets, plugs) as flow:
+        flow.send("p.prices", [2, 3])
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == [[]]
