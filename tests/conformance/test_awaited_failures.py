@@ -20,7 +20,7 @@ from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import OnFailure, PlugSpec
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import removed_failures
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
@@ -76,7 +76,7 @@ def test_an_operator_keeps_and_deletes_an_awaited_failure(team: Team, tmp_path: 
         control.broker.publish([stores.outgoing("a", dead, gathers=(issue(gather, "g"),))])
         assert retention.collect(control, [Age(kind="calls", seconds=1)], "shop")[0].count == 0
         assert control.store.traffic.retries.find_awaited([call]) == [call]
-        assert replays.remove(control, [call]) == 1
+        assert removed_failures.remove(control, [call]) == 1
         assert control.broker.depth([gather.queue])[gather.queue].ready == 1
         omitted = stores.call(
             "o", status=CallStatus.CANCELLED, worker="", agent="", started_at=None,
@@ -84,4 +84,5 @@ def test_an_operator_keeps_and_deletes_an_awaited_failure(team: Team, tmp_path: 
         )  # fmt: skip
         records = [omitted, replace(omitted, id=call.id, status=CallStatus.QUEUED)]
         control.store.traffic.unrun_calls.give_up({call.id: Aftermath([], records, False)})
-    assert stores.ids(team.owner.traffic.calls.run("run")) == ["o"]
+    found = team.owner.traffic.calls.run("run")
+    assert {own.id: own.status for own in found} == dict.fromkeys("ao", CallStatus.CANCELLED)

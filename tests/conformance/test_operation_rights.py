@@ -23,7 +23,7 @@ from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.presenters import kinds
 from flowctl.recipe.load.parse import parse
 from flowctl.services.access import tokens
-from flowctl.services.calls import cancellations, queued, replays
+from flowctl.services.calls import cancellations, queued, removed_failures, replays
 from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import network_requests, recipes, renaming, undo
@@ -187,7 +187,7 @@ def undo_last(control: Control, shop: Shop) -> None:
 
 
 CASES = {name: case_of(name, **use) for name, use in USES.items()} | {
-    "errors rm": Case(OPERATE, lambda control, shop: replays.remove(control, failure(shop))),
+    "errors rm": Case(OPERATE, lambda control, shop: removed_failures.remove(control, failure(shop))),
     "errors retry": Case(OPERATE, lambda control, shop: replays.retry(control, failure(shop))),
     "cancel run": Case(SEND, lambda control, shop: cancellations.request_run(control, shop.running)),
     "cancel queued": Case(SEND, lambda control, shop: cancellations.request(control, shop.waiting)),

@@ -41,7 +41,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, removed_failures, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -283,7 +283,7 @@ def rm(
             print_message(session.flags, "no matching failed calls")
             return
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
-        gone = replays.remove(control, chosen)
+        gone = removed_failures.remove(control, chosen)
         show_deleted(session.flags, "failed call", gone)
 
 

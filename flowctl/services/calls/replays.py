@@ -8,7 +8,7 @@ A failure that only reports others stands for these; see `reported_failures`.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import replace
 from itertools import islice
@@ -44,7 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues, timers, unrun_calls
+from flowctl.services.queues import queues, timers
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -290,7 +290,7 @@ def _retry(
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
-        _refuse_stranded(control.store.traffic.retries.find_awaited(rest))
+        refuse_stranded(control.store.traffic.retries.find_awaited(rest))
         around = collectors_around(control, socket) if rest else ()
         broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
         pointers = {breakage.cause: breakage.pointer for breakage in broken}
@@ -411,46 +411,7 @@ def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
         )
 
 
-def remove(control: Control, calls: Sequence[Call]) -> int:
-    """Delete failed calls with their dead letters; return their number.
-
-    For the gathers and joins that wait for them, they end as cancelled calls do.
-
-    Raises:
-        Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
-        TimedOut: the dead letter of one has not reached its queue.
-    """
-    control.may_write(Right.OPERATE, *{call.network for call in calls})
-    call_changes.check_locks(control, calls)
-    letters: dict[str, list[tuple[Call, Message]]] = {}
-    for (network, name), some in by_socket(control, calls).items():
-        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
-        # In the order of the queue: what is at its front is found at once.
-        found = dead_letters(control, dead_queue(queue), set(chosen)).values()
-        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
-    gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
-    present, _ = by_removed_socket(control, [call for call in calls if call.id not in gone])
-    stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
-    calls = [call for call in calls if call.id not in stranded]
-    if not calls:
-        _refuse_stranded([*stranded.values()])
-    dead = [dead_queue(queue) for queue in letters]
-    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
-    for queue, pairs in letters.items():
-        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
-        for call, _ in pairs:
-            control.broker.remove(dead_queue(queue), call.id)
-    for call in calls:
-        call_filter = CallFilter(call_id=call.id)
-        gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
-    for number, some in numbers.items():
-        count = sum(gone[call.id] for call in some)
-        control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
-    _refuse_stranded([*stranded.values()])
-    return gone.total()
-
-
-def _refuse_stranded(calls: Sequence[Call]) -> None:
+def refuse_stranded(calls: Sequence[Call]) -> None:
     """Refuse awaited calls without a dead letter, which alone has their place in the gather or join."""
     if calls:
         raise Refused(

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import Denied, NotFound, Refused, Unavailable
+from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.calls.messages import Failure
@@ -83,8 +84,7 @@ class RunProgress:
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
-        failed = sum(call.status is CallStatus.FAILED and not call.is_unrun for call in found)
-        return self._done_state(failure, omitted, failed)
+        return self._done_state(failure, omitted, _outcome(found))
 
     def _check_consumers(self, names: set[str]) -> None:
         if self._is_awaited:
@@ -102,9 +102,8 @@ class RunProgress:
         return self._done_state(answer.failure)
 
     def _done_state(
-        self, failure: Failure | None, omitted: Call | None = None, failed: int = 0
+        self, failure: Failure | None, omitted: Call | None = None, outcome: str = "done"
     ) -> ConditionState:
-        outcome = f"over: {plural(failed, 'call')} failed" if failed else "done"
         if omitted and omitted.failure:
             outcome = f"partial: {omitted.socket}: {omitted.failure.message}"
         reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
@@ -126,6 +125,15 @@ class RunProgress:
         if call.status is CallStatus.WAITING and call.started_at is None:
             return self._is_awaited
         return call.status not in TERMINAL
+
+
+def _outcome(found: Sequence[Call]) -> str:
+    """Return how a run has ended, apart from omitted values."""
+    if failed := sum(call.status is CallStatus.FAILED and not call.is_unrun for call in found):
+        return f"over: {plural(failed, 'call')} failed"
+    if cancelled := sum(bool(call.failure and call.failure.type == BY_USER.type) for call in found):
+        return f"over: {plural(cancelled, 'call')} cancelled"
+    return "done"
 
 
 def _consumers(control: Control, names: set[str]) -> Places:

@@ -190,7 +190,9 @@ DECLARE
         WHEN OLD.worker = '' AND OLD.xmin = pg_current_xact_id()::xid THEN TRUE
         WHEN NEW.status = 'cancelled' AND NEW.error LIKE 'removed: %' THEN OLD.status = 'waiting'
             AND flowctl_may('develop')
-        WHEN NEW.status = 'cancelled' THEN OLD.status = 'waiting'
+        -- Whoever may delete a failure may keep it as cancelled.
+        WHEN NEW.status = 'cancelled'
+            THEN (OLD.status = 'waiting' OR OLD.status = 'failed' AND flowctl_may('operate'))
             AND (NEW.failure IS NOT DISTINCT FROM OLD.failure OR NEW.failure::jsonb = '@cancelled')
             AND NEW.error IN (OLD.error, 'its socket was removed',
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))

@@ -12,6 +12,7 @@ from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOIN_TIMEOUT, Arrival, Slot
+from flowctl.model.calls.messages import REMOVED
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import write_calls
@@ -34,10 +35,10 @@ _ENDED = (
 )
 """A timeout is the outcome of a value, though no worker records it: only a retry lets it wait again."""
 CLOSE = (
-    f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}"
-    f" WHERE status = '{CallStatus.WAITING}' AND id IN"
+    f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}, failure = NULL, error = ''"
+    f" WHERE (status = '{CallStatus.WAITING}' OR substr(error, 1, {len(REMOVED) + 1}) = '{REMOVED}:') AND id IN"
 )
-"""Marks waiting calls whose values were used by another call."""
+"""Marks calls whose values were used by another call; the plug that gathered them may have been replaced."""
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.errors import StateDenied
-from flowctl.model.calls.call_events import AWAITED
+from flowctl.model.calls.call_events import AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Breakage
 from flowctl.model.ids import CallId
@@ -54,6 +54,16 @@ class RetriedCalls(Repository):
             for some in chunks(ids)
         )
         return {id_ for rows in found for (id_,) in rows}
+
+    @writing
+    def give_up(self, ids: Sequence[str]) -> None:
+        """Record these failed calls as cancelled."""
+        for some in chunks(ids):
+            update(
+                self.database, CallRow, [CallRow.id.in_(some), CallRow.status == CallStatus.FAILED],
+                status=CallStatus.CANCELLED, finished_at=self.database.clock.now(), failure=BY_USER,
+                error=f"{BY_USER.type}: {BY_USER.message}",
+            )  # fmt: skip
 
     def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls for whose retry a gather or join waits, unless their run was cancelled."""

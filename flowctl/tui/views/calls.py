@@ -24,7 +24,7 @@ from flowctl.render.basics.table import MOST_COUNTED, builtin
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.replay_plans import plan_text
-from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls import calls, queued, removed_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
@@ -82,7 +82,7 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
 
 
 def _forget(control: Control, target: Target, _argument: str) -> str:
-    replays.remove(control, [calls.find(control, target.name)])
+    removed_failures.remove(control, [calls.find(control, target.name)])
     return f"failure {target.name[:12]} deleted"
 
 

@@ -13,7 +13,7 @@ from flowctl.render.basics.listing import Board, Row, board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.failures import cause_lines
 from flowctl.render.calls.failures import failures as table
-from flowctl.services.calls import failures, replays
+from flowctl.services.calls import failures, removed_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
@@ -62,7 +62,7 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
         dead = queues.find(control, f"{target.network}/{socket}", dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
     found = _calls(control, target, repeated=True)
-    return f"{target.name}: {plural(replays.remove(control, found), 'failure')} deleted"
+    return f"{target.name}: {plural(removed_failures.remove(control, found), 'failure')} deleted"
 
 
 def _command(verb: str, dead: str) -> Callable[[Target, str], str]:

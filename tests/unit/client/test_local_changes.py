@@ -162,3 +162,10 @@ def test_the_value_of_a_fork_is_paired_after_a_change_to_zip(run):
 def test_the_plan_warns_about_another_rule_of_a_join_with_values(run, join, warns):
     run.begin(JOIN, 2, "p.s")
     assert ("another rule" in run.apply(JOIN, j={"task": "pair", "join": join})) == warns
+
+
+def test_values_of_a_replaced_plug_count_as_joined_when_they_are_used(run):
+    run.begin(["each price", f"price all {WAIT}"], [1, 2, 3])
+    run.apply(["each price", "price m", f"m all {WAIT}"])
+    run.retry()
+    assert (run.flow.results("p.all"), failure_types(run.flow)) == ([[10, 20, 30]], [])

@@ -11,7 +11,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, replays
+from flowctl.services.calls import calls, cancellations, removed_failures, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
 from tests.unit.client.test_local_gathers import plug, repair, waiting
@@ -64,7 +64,7 @@ def listed(flow):
 
 
 def remove(flow, socket=""):
-    replays.remove(flow._control, errors(flow, socket))
+    removed_failures.remove(flow._control, errors(flow, socket))
     flow.resume()
 
 
@@ -121,10 +121,11 @@ def test_a_join_is_skipped_when_an_awaited_failure_is_deleted(start, source):
     sockets = {"fork": "same", "price": "price", "prices": {"stream": True}, "join": "pair"}
     plugs = [f"fork {source}", f"{source} join argument=a", "fork join argument=b"]
     with start(sockets, plugs) as flow:
-        flow.send("p.fork", 2 if source == "price" else [1, 2])
+        run = flow.send("p.fork", 2 if source == "price" else [1, 2])
         assert waiting(flow)
         remove(flow)
         assert (waiting(flow), listed(flow)) == ([], [])
+        assert "is over: 1 call cancelled" in progress(flow, run).sentence
 
 
 def test_only_the_outer_gather_fails_when_the_failure_of_a_gather_is_deleted(start):
@@ -147,7 +148,7 @@ def test_an_awaited_failure_without_its_letter_stays_until_its_run_is_cancelled(
     with start(SOCKETS, ["each price", gather("wait")]) as flow:
         run, control = flow.send("p.each", [1, 2, 3]), flow._control
         control.broker.purge(replays.dead_queue("n.p.price"))
-        for act in (replays.retry, replays.remove):
+        for act in (replays.retry, removed_failures.remove):
             with pytest.raises(Refused, match="whose dead letter is gone"):
                 act(control, errors(flow))
         chosen, (note,) = replays.retriable(control, errors(flow))

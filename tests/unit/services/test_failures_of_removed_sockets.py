@@ -8,7 +8,7 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import removed_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from tests.stores import apply, finished_commit, ids, outgoing, shop
@@ -32,6 +32,6 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
         replays.retry(control, found)
     kept, gone = replays.by_removed_socket(control, found)
     assert (ids(kept), ids(gone)) == (["kept"], ["gone"])
-    assert replays.remove(control, gone) == 1
+    assert removed_failures.remove(control, gone) == 1
     assert queues.peek(control, dead) == []
     assert ids(replays.failures(control, replays.Choice())) == ["kept"]

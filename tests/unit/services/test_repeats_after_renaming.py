@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import removed_failures, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
@@ -60,7 +60,7 @@ def test_a_processor_that_took_the_name_gets_only_its_own_failures(me: Control) 
     repeat = replays.replay(me, "old", Payload(body=b"1"))
     assert waiting_ids(me, "shop.depot.save") == [repeat.id]
     assert waiting_ids(me, "shop.store.save") == []
-    assert replays.remove(me, replays.failures(me, replays.Choice(names=("old",)))) == 1
+    assert removed_failures.remove(me, replays.failures(me, replays.Choice(names=("old",)))) == 1
     assert (waiting_ids(me, "shop.depot.save.dead"), waiting_ids(me, "shop.store.save.dead")) == (
         [],
         ["new"],

@@ -18,7 +18,7 @@ from flowctl.model.calls.messages import INCOMPLETE, Failure, Outgoing, Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Create
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import removed_failures, replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
@@ -131,7 +131,7 @@ def test_a_step_without_its_dead_letter_continues_its_canvas(shop: Shop) -> None
 
 def test_a_canvas_is_not_started_again_after_its_failed_step_was_deleted(shop: Shop) -> None:
     shop.send("outer.start")
-    replays.remove(shop.control, shop.failed("p.mail"))
+    removed_failures.remove(shop.control, shop.failed("p.mail"))
     assert replays.retry(shop.control, shop.failed()) == []
     with pytest.raises(Refused, match="no failed step"):
         replays.retry(shop.control, shop.failed("outer.start"), named=True)

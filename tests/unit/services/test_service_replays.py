@@ -18,7 +18,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations, removed_failures, replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -116,7 +116,7 @@ def test_dead_letters_of_deleted_failures_are_removed_in_queue_order(
 
     monkeypatch.setattr(control.broker, "remove", record_removal)
     chosen = replays.failures(control, Choice(names=("a0", "a1", "a2")))
-    assert replays.remove(control, chosen) == 3
+    assert removed_failures.remove(control, chosen) == 3
     assert gone == ["a2", "a0", "a1"]
     assert [message.id for message in queues.peek(control, dead)] == ["a3"]
 
@@ -133,7 +133,9 @@ def fail_without_publishing(control: Control) -> Outgoing:
     return letter
 
 
-@pytest.mark.parametrize(("act", "queued"), [(replays.retry, ["a1"]), (replays.remove, [])])
+@pytest.mark.parametrize(
+    ("act", "queued"), [(replays.retry, ["a1"]), (removed_failures.remove, [])]
+)
 def test_a_dead_letter_that_is_on_its_way_is_awaited(
     control: Control, monkeypatch: pytest.MonkeyPatch, act: Any, queued: list[str]
 ) -> None:
@@ -181,7 +183,10 @@ def test_dead_letters_without_records_are_selected_retried_and_removed(control: 
     ):
         assert [call.id for call in replays.unrecorded(control, which)] == expected
     first, second = replays.unrecorded(control, Choice())
-    assert (replays.retry(control, [first])[0].id, replays.remove(control, [second])) == ("a1", 1)
+    assert (replays.retry(control, [first])[0].id, removed_failures.remove(control, [second])) == (
+        "a1",
+        1,
+    )
     assert [letter.id for letter in queues.peek(control, "shop.store.save")] == ["a1"]
     assert [letter.id for letter in queues.peek(control, dead)] == ["kept"]
 

@@ -55,9 +55,8 @@ def test_task_return_value_is_never_rejected() -> None:
 
 
 def desk(through: CallRoute) -> BuiltinProcessors:
-    made = BuiltinProcessors(SystemClock())
-    made.assign(through.processor.spec, [through.socket])
-    return made
+    assert through.is_builtin
+    return BuiltinProcessors(SystemClock())
 
 
 @pytest.mark.parametrize(

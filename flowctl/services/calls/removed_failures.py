@@ -1,0 +1,68 @@
+"""Gives up failed calls: deletes them with their dead letters, and tells the gathers and joins that wait for them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId
+from flowctl.model.networks.naming import dead_queue
+from flowctl.services.calls import replays
+from flowctl.services.control import Control
+from flowctl.services.queues import unrun_calls
+from flowctl.services.records import call_changes
+from flowctl.text.formatting import plural
+
+
+def remove(control: Control, calls: Sequence[Call]) -> int:
+    """Delete failed calls with their dead letters; return their number.
+
+    For the gathers and joins that wait for them, they end as cancelled calls do.
+
+    Raises:
+        Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
+        TimedOut: the dead letter of one has not reached its queue.
+    """
+    control.may_write(Right.OPERATE, *{call.network for call in calls})
+    call_changes.check_locks(control, calls)
+    letters: dict[str, list[tuple[Call, Message]]] = {}
+    for (network, name), some in replays.by_socket(control, calls).items():
+        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
+        # In the order of the queue: what is at its front is found at once.
+        found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
+        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
+    gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
+    present, _ = replays.by_removed_socket(control, [call for call in calls if call.id not in gone])
+    stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
+    calls = [call for call in calls if call.id not in stranded]
+    if not calls:
+        replays.refuse_stranded([*stranded.values()])
+    dead = [dead_queue(queue) for queue in letters]
+    numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+    for queue, pairs in letters.items():
+        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
+        for call, _ in pairs:
+            control.broker.remove(dead_queue(queue), call.id)
+    kept = _cancel_awaited(control, calls)
+    gone |= Counter(kept)
+    for call in (call for call in calls if call.id not in kept):
+        call_filter = CallFilter(call_id=call.id)
+        gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
+    for number, some in numbers.items():
+        count = sum(gone[call.id] for call in some)
+        control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
+    replays.refuse_stranded([*stranded.values()])
+    return gone.total()
+
+
+def _cancel_awaited(control: Control, calls: Sequence[Call]) -> set[CallId]:
+    """Keep as cancelled the failures without which a run would look done, and return their IDs."""
+    retries = control.store.traffic.retries
+    ids = {call.id for call in calls if call.failure and call.failure.type == INCOMPLETE}
+    ids |= {call.id for call in retries.find_awaited(calls)}
+    retries.give_up(sorted(ids))
+    return ids
