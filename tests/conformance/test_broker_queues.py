@@ -177,6 +177,19 @@ def test_move_takes_the_first_or_those_named(broker: Broker, name: Name) -> None
     assert broker.move(source, target, ids=[]) == 0
 
 
+@pytest.mark.quick
+def test_move_takes_all_named_messages_behind_one_that_is_there_twice(
+    broker: Broker, name: Name
+) -> None:
+    source, target = name("source"), name("target")
+    broker.declare([QueueSpec(name=source), QueueSpec(name=target)])
+    first, second = outgoing(source, "1"), outgoing(source, "2")
+    for sent in (first, first.as_repeat(), second):
+        broker.publish([sent])
+    broker.move(source, target, ids=[first.message.id, second.message.id])
+    assert set(bodies(broker, target)) == {"1", "2"}
+
+
 def test_moved_messages_are_unchanged(broker: Broker, name: Name) -> None:
     source, target = name("source"), name("target")
     broker.declare([QueueSpec(name=source), QueueSpec(name=target)])

@@ -134,12 +134,15 @@ def remove(queue: str, message_id: str) -> Script[bool]:
 def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int) -> Script[int]:
     """Publish ready messages to another queue and delete each when it is confirmed there."""
     ready = yield from _ready(source)
-    remaining = min(ready if ids is None else len(ids), limit or ready)
+    remaining = limit or ready
+    unseen = set(ids or ())  # not counted: a message that was published twice has its ID twice
     moved = looked_at = 0
     chunk = CHUNK
     held: list[FetchedMessage] = []
     failure: Exception | None = None
     while moved < remaining and looked_at < ready and failure is None:
+        if ids is not None and not unseen:
+            break
         most = remaining - moved if ids is None else ready - looked_at
         fresh = yield from fetch_some(source, min(chunk, most))
         if not fresh:
@@ -147,6 +150,7 @@ def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int)
         chunk = chunk_after(sum(len(raw.body) for raw in fresh) / len(fresh))
         looked_at += len(fresh)
         chosen = [raw for raw in fresh if ids is None or raw.name in ids][: remaining - moved]
+        unseen.difference_update(raw.name for raw in chosen)
         gone, failure = yield from _forward(chosen, forward)
         held += [raw for raw in fresh if raw.number not in gone]
         moved += len(gone)
