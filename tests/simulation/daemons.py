@@ -72,7 +72,8 @@ class _ClusterRuntime:
         self._stop([name for name in self._recipes if name not in self._networks])
         self.reload()
         outcomes = course.run(self, self._flows)
-        self._stop(self._networks)
+        for network in reversed(self._recipes):  # hundreds of queues would slow RabbitMQ down
+            self._cluster.flowctl("delete", "network", network, "--purge", "--force", "-y")
         return outcomes
 
     def _stop(self, networks: Sequence[str]) -> None:

@@ -485,7 +485,9 @@ class Interpreter:
         self._expected.has_losses = True
         flow, node = self._flow, call.node
         descent = (*call.descent, Step(call)) if node.is_stream else call.descent
-        handled = set() if end == "cancelled" else flow.reach(flow.leaving(node.name, "error"))
+        handled = flow.reach(flow.leaving(node.name, "error"))
+        if end == "cancelled" and any(plug.gather or plug.argument for plug in handled):
+            raise Unspecified("a cancellation before error plugs that lead to a gather or join")
         verdicts: dict[Collector, str] = {}
         for gather in self._gathers_behind(node, descent):
             assert gather.plug

@@ -14,3 +14,9 @@ def test_generated_flows_keep_the_laws(first):
     failed = [report.failure_text(outcome) for outcome in outcomes if outcome.violations]
     assert not failed, "\n\n".join(failed)
     assert sum(bool(outcome.refusal) for outcome in outcomes) < SEEDS_PER_TEST / 3
+
+
+@pytest.mark.parametrize("seed", [8471, 10092, 12909, 17709, 19319])
+def test_rare_flows_that_once_broke_a_law(seed):
+    outcome = local.simulate(draw(seed))
+    assert not outcome.violations, report.failure_text(outcome)

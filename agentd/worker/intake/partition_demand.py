@@ -89,12 +89,14 @@ def intake_queues(assignment: Assignment | None) -> dict[str, int]:
 def held_lengths(assignment: Assignment) -> dict[str, int]:
     """Return the `max_length` of the queues of the intake: with so many held calls, it leaves the rest in the queue."""
     queues = intake_queues(assignment)
+    # A sender may have the place that the held calls of such a socket need.
+    sharing = {own.name for own in assignment.sockets if own.spec.limit and own.spec.limit.name}
     return {
         plug.queue: plug.spec.queue.max_length
         for plug in assignment.inbound
         if plug.spec.queue.max_length
         and plug.queue in queues
-        and plug.name not in assignment.unpaced
+        and not (plug.name in assignment.unpaced and plug.spec.target in sharing)
     }
 
 

@@ -87,6 +87,12 @@ _EXISTS = (
 _IS_READY = _EXISTS.format("= 'fair'")
 _IS_USED = " OR ".join(map(_EXISTS.format, ("> 'ended'", "= 'debounce'")))
 """In the alphabet, `fair`, `limit`, `retry` and `running` follow `ended`."""
+_HIGHEST = (
+    "(SELECT MIN(other.priority) FROM held_call AS other WHERE other.reason = 'limit'"
+    " AND other.limit_name = held_call.limit_name AND other.limit_partition = held_call.limit_partition"
+    " AND other.socket = held_call.socket)"
+)
+"""The rank of the first call that waits for a place in the partition of a row."""
 _OUTLOOK = f"SELECT {{0}}, {_IS_READY}, {_IS_USED}, (SELECT due_at {_OWN_DUE} LIMIT 1)"
 _LEASES = (
     "SELECT DISTINCT lease, expires_at FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
@@ -367,6 +373,8 @@ def _continue_due(
     expire = f"{update} reason = 'running', due_at = NULL, limit_name = ''"
     change(expire, [HoldReason.LIMIT], "due_at <> 0")
     change(f"{update} due_at = NULL", [HoldReason.LIMIT])  # it was passed over
+    # A retry stays the first of its partition, also if calls of a higher priority have arrived.
+    change(f"{update} priority = {_HIGHEST}", [HoldReason.RETRY], f"{_HIGHEST} < priority")
     change(f"{update} reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
     change(
         f"{update} due_at = CASE WHEN next_start > {now} THEN next_start END",
