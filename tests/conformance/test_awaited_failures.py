@@ -20,10 +20,10 @@ from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import OnFailure, PlugSpec
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import removed_failures
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
+from flowctl.services.runs import removed_failures
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team

@@ -23,13 +23,14 @@ from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.presenters import kinds
 from flowctl.recipe.load.parse import parse
 from flowctl.services.access import tokens
-from flowctl.services.calls import cancellations, queued, removed_failures, replays
+from flowctl.services.calls import cancellations, queued, replays
 from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import network_requests, recipes, renaming, undo
 from flowctl.services.operations import OPERATIONS, find
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes, retention
+from flowctl.services.runs import removed_failures
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer

@@ -13,11 +13,12 @@ from flowctl.render.basics.listing import Board, Row, board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.failures import cause_lines
 from flowctl.render.calls.failures import failures as table
-from flowctl.services.calls import failures, removed_failures, replays
+from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
+from flowctl.services.runs import removed_failures
 from flowctl.text.formatting import plural, printable
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read

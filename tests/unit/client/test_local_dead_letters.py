@@ -11,9 +11,10 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, removed_failures, replays
+from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
+from flowctl.services.runs import removed_failures
 from tests.unit.client.test_local_gathers import plug, repair, waiting
 
 CODE = """

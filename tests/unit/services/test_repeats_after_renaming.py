@@ -7,10 +7,11 @@ import pytest
 from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import removed_failures, replays
+from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
+from flowctl.services.runs import removed_failures
 from tests.stores import apply, finished_commit, outgoing, processor, shop
 
 

@@ -18,11 +18,12 @@ from flowctl.model.calls.messages import INCOMPLETE, Failure, Outgoing, Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Create
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import removed_failures, replays
+from flowctl.services.calls import replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.services.queues import queues
+from flowctl.services.runs import removed_failures
 from tests import stores
 
 RECIPE = """\

@@ -18,11 +18,12 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import cancellations, removed_failures, replays
+from flowctl.services.calls import cancellations, replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
+from flowctl.services.runs import removed_failures
 from tests.stores import NOON, apply, finished_commit, message, outgoing, shop
 
 
