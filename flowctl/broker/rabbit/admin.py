@@ -135,7 +135,7 @@ def move(source: str, forward: Forward, ids: Collection[str] | None, limit: int)
     """Publish ready messages to another queue and delete each when it is confirmed there."""
     ready = yield from _ready(source)
     remaining = limit or ready
-    unseen = set(ids or ())  # not counted: a message that was published twice has its ID twice
+    unseen = set(ids or ())  # a set, because an ID may be in the queue twice
     moved = looked_at = 0
     chunk = CHUNK
     held: list[FetchedMessage] = []

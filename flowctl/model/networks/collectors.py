@@ -139,7 +139,7 @@ def find_collectors(
 
 
 def _forked_before(collectors: Collectors, gather: Collector) -> tuple[str, ...]:
-    """Return `Collector.forked`."""
+    """Return the joins behind a gather whose branches divide between its generator and it."""
     behind = collectors.reach(gather.queue)
     if not gather.generator or not any(behind.values()):
         return ()

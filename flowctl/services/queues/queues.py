@@ -369,7 +369,7 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
     traffic = control.store.traffic
     count = 0
     left = list(ids)
-    # RabbitMQ hides some or all messages while another process reads the queue, and for a moment afterwards.
+    # RabbitMQ hides some or all messages while another process reads the queue.
     for _ in poll(_HIDDEN_PAUSES, attempts=5) if ids else ():
         if count:  # those that were sent may have failed again
             ended = {call.id for call in traffic.calls.ended_calls(left)}

@@ -8,8 +8,8 @@ from flowctl.services.calls import calls
 from flowctl.services.local import imported_code
 
 
-def write(folder, code, sockets, plugs):
-    processor = {"source": {"code": code}, "sockets": sockets}
+def write(folder, code, sockets, plugs, **keys):
+    processor = {"source": {"code": code}, "sockets": sockets, **keys}
     recipe = {"network": "n", "processors": {"p": processor}, "plugs": list(map(_plug, plugs))}
     (folder / "n.yaml").write_text(yaml.safe_dump(recipe))
     return folder / "n.yaml"
@@ -20,6 +20,8 @@ def read(path):
 
 
 def _plug(text):
+    if isinstance(text, dict):
+        return text
     source, target, *keys = text.split()
     return {"from": f"p.{source}", "to": f"p.{target}", **dict(key.split("=") for key in keys)}
 

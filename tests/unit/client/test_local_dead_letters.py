@@ -3,7 +3,6 @@
 from contextlib import contextmanager
 
 import pytest
-import yaml
 
 from flowctl import LocalFlow
 from flowctl.errors import Refused
@@ -15,7 +14,8 @@ from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
-from tests.unit.client.test_local_gathers import plug, repair, waiting
+from tests.unit.client.local_recipes import waiting, write
+from tests.unit.client.test_local_gathers import repair
 
 CODE = """
 import os
@@ -41,11 +41,8 @@ def start(tmp_path, monkeypatch):
 
     @contextmanager
     def started(sockets, plugs):
-        processor = {"source": {"code": CODE}, "sockets": sockets}
-        recipe = {"network": "n", "processors": {"p": processor}, "plugs": list(map(plug, plugs))}
-        (tmp_path / "n.yaml").write_text(yaml.safe_dump(recipe))
         with LocalFlow() as flow:
-            flow.load(tmp_path / "n.yaml")
+            flow.load(write(tmp_path, CODE, sockets, plugs))
             yield flow
             flow.failures()
 

@@ -9,6 +9,7 @@ from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, replays
+from tests.unit.client.local_recipes import waiting, write
 
 CODE = """
 import os
@@ -38,22 +39,11 @@ def start(tmp_path, monkeypatch):
 
     @contextmanager
     def started(sockets, plugs, seed=1):
-        processor = {"source": {"code": CODE}, "concurrency": 3, "sockets": sockets}
-        recipe = {"network": "n", "processors": {"p": processor}, "plugs": list(map(plug, plugs))}
-        (tmp_path / "n.yaml").write_text(yaml.safe_dump(recipe))
         with LocalFlow(seed=seed) as flow:
-            flow.load(tmp_path / "n.yaml")
+            flow.load(write(tmp_path, CODE, sockets, plugs, concurrency=3))
             yield flow
 
     return started
-
-
-def plug(text):
-    """Return the plug for a text such as `price all gather=p.each`."""
-    if isinstance(text, dict):
-        return text
-    source, target, *keys = text.split()
-    return {"from": f"p.{source}", "to": f"p.{target}", **dict(key.split("=") for key in keys)}
 
 
 def repair(flow, monkeypatch):
@@ -66,11 +56,6 @@ def repair(flow, monkeypatch):
 def failure_types(flow):
     found = calls.page(flow._control, CallFilter(limit=1000))[0]
     return sorted({call.failure.type for call in found if call.failure} - {"skipped"})
-
-
-def waiting(flow):
-    tables = flow._control.store.dump()
-    return [name for name in ("slot", "gathering", "outbox") if tables[name]]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
