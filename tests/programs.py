@@ -49,6 +49,10 @@ class Program:
     def lines_after(self, word: str) -> list[str]:
         return [line.removeprefix(word).strip() for line in self.lines if line.startswith(word)]
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def signal(self, number: signal.Signals) -> None:
         self._process.send_signal(number)
 

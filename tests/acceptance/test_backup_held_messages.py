@@ -15,6 +15,7 @@ from flowctl.errors import TimedOut
 from flowctl.services.maintenance import backups, held_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
+from tests.freezing import freeze
 from tests.network_driver import STEPS, Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -89,7 +90,7 @@ def test_a_worker_that_does_not_answer_fails_the_backup(
 ) -> None:
     monkeypatch.setattr(held_messages, "ANSWER", 0.5)
     worker = psutil.Process(net.pid("slow"))
-    worker.suspend()
+    freeze(worker.pid)
     try:
         with pytest.raises(TimedOut, match=r"incomplete: no answer .* from a1\.held\.slow\.worker"):
             back_up(net)
@@ -100,7 +101,7 @@ def test_a_worker_that_does_not_answer_fails_the_backup(
 def test_backup_includes_a_message_whose_worker_dies_after_the_queue_is_read(net: Stage) -> None:
     def kill() -> None:
         worker = psutil.Process(net.pid("slow"))
-        worker.suspend()
+        freeze(worker.pid)
         net.command("pause", "slow")  # the next worker must not run the call
         worker.kill()
 

@@ -10,6 +10,7 @@ import pytest
 
 from tests.cluster import until
 from tests.command import Command
+from tests.freezing import freeze
 
 RECIPE = """
 version: 1
@@ -97,7 +98,7 @@ def test_apply_waits_until_a_running_worker_uses_a_new_plug(live: Command, netwo
     else:
         recipe = f"{RECIPE.replace('shop', network)}plugs: [shop/words.shout -> off.take]"
         live.ok("apply", "-", "--wait", "-y", stdin=recipe.partition("plugs")[0])
-    os.kill(worker["pid"], signal.SIGSTOP)
+    freeze(worker["pid"])
     try:
         answer = live("apply", "-", "--wait", "-y", "--timeout", "1s", stdin=recipe)
     finally:

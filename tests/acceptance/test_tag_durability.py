@@ -73,7 +73,8 @@ def test_the_tags_of_a_webhook_are_in_backups_and_dumps(cluster: Cluster, tmp_pa
 
 def test_every_run_has_its_tags_after_sender_and_workers_were_killed(cluster: Cluster) -> None:
     with cluster.control() as control:
-        store, queues = control.store, ["shop.p.take", "shop.post.ship"]
+        store = control.store
+        queues = ["shop.p.take", "shop.p.take-post.ship"]
         began = control.clock.now()
 
         def shipped() -> set[str]:

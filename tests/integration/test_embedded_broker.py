@@ -21,6 +21,7 @@ from flowctl.broker.embedded import delivery_thread, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from tests.earlier_delays import delay_in_broker
+from tests.freezing import freeze
 from tests.inbox import TIMEOUT, consume_into_inbox, depth, outgoing, publish, until, until_ready
 from tests.needs import need, need_root
 from tests.programs import Program
@@ -133,7 +134,7 @@ def test_hung_consumer_loses_its_messages_and_its_tags_become_invalid(
     program = Program("hold", f"embedded:///{path}", "q", "10", LEASE=short_lease)
     try:
         program.wait_lines("got", 5)
-        program.signal(signal.SIGSTOP)
+        freeze(program.pid)
         with consume_into_inbox(broker, "q") as inbox:
             inbox.wait(5)
             assert sorted(inbox.bodies()) == bodies
@@ -154,7 +155,7 @@ def test_pause_shorter_than_the_lease_loses_nothing(broker: EmbeddedBroker, path
     program = Program("hold", f"embedded:///{path}", "q", "10", LEASE="600")
     try:
         program.wait_lines("got", 1)
-        program.signal(signal.SIGSTOP)
+        freeze(program.pid)
         with consume_into_inbox(broker, "q") as inbox:
             publish(broker, "q", 1, start=1)
             inbox.wait_body("1")

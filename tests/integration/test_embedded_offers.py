@@ -14,6 +14,7 @@ from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.clock import within
 from flowctl.model.calls.messages import Outgoing
+from tests.freezing import freeze
 from tests.inbox import TIMEOUT, consume_into_inbox, depth, message, publish, until, until_ready
 from tests.programs import Program
 
@@ -156,7 +157,7 @@ def test_a_confirmed_message_survives_its_consumer(path, worker, sender, program
 
 def test_a_hung_consumer_drops_the_offer_that_its_sender_gave_up(sender, program, monkeypatch):
     monkeypatch.setattr(offer_sender, "OFFER_TIMEOUT", 0.1)
-    program.signal(signal.SIGSTOP)
+    freeze(program.pid)
     call = sender.call("given up")
     assert sender.broker.offer(call) == call.as_repeat()
     program.signal(signal.SIGCONT)

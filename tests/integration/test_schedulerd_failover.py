@@ -32,6 +32,7 @@ from flowctl.services.control import Control, open_control
 from tests import stores
 from tests.cluster import TIMEOUT, until
 from tests.fleets import SOURCE
+from tests.freezing import freeze
 from tests.stores import migrate
 
 FAST = {"FLOWCTL_LEASE_TTL": "2", "FLOWCTL_LEASE_RENEW": "0.5"}
@@ -168,7 +169,7 @@ def test_a_stopped_leader_hands_over_at_once(control: Control, schedulers: Sched
 def test_a_leader_that_hung_is_fenced(control: Control, schedulers: Schedulers) -> None:
     schedulers.start()
     first, term = leader(control, schedulers)
-    schedulers.running[first].send_signal(signal.SIGSTOP)
+    freeze(schedulers.running[first].pid)
     schedulers.start(**LONG)
     second, new_term = leader(control, schedulers, but=first)
     schedulers.running[first].send_signal(signal.SIGCONT)

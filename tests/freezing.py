@@ -1,0 +1,33 @@
+"""Stops a process as if it hung."""
+
+import sqlite3
+from contextlib import closing
+
+import psutil
+
+from tests.cluster import until
+
+
+def freeze(pid):
+    """Stop a process at a moment when it locks no SQLite file; otherwise all other writers would hang, too."""
+    process = psutil.Process(pid)
+
+    def is_frozen_without_lock():
+        process.suspend()
+        until(lambda: process.status() == psutil.STATUS_STOPPED, "the process stops")
+        logs = [file.path for file in process.open_files() if file.path.endswith("-wal")]
+        if all(_is_writable(log.removesuffix("-wal")) for log in logs):
+            return True
+        process.resume()
+        return False
+
+    until(is_frozen_without_lock, "the process stops outside of a transaction")
+
+
+def _is_writable(path):
+    with closing(sqlite3.connect(path, timeout=1, isolation_level=None)) as connection:
+        try:
+            connection.execute("BEGIN IMMEDIATE")
+        except sqlite3.OperationalError:
+            return False
+    return True
