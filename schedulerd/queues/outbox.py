@@ -14,6 +14,7 @@ from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.naming import DEAD, parked_queue
+from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from schedulerd.flow_cache import FlowCache
@@ -23,6 +24,8 @@ log = logging.getLogger(__name__)
 BATCH = 500
 PUBLISH_TIMEOUT = 10.0
 """Seconds to wait for the broker's confirmations."""
+SLOW_WORKER_AGE = 60.0
+"""Seconds after which the messages of a living worker are published, too."""
 RESEND_AFTER = 20.0
 """Seconds in which a living worker would have renewed a claim that looks expired."""
 
@@ -44,31 +47,75 @@ def publish(control: Control, messages: Sequence[Outgoing]) -> dict[str, str]:
 def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) -> int:
     """Publish what has been in the outbox for more than `age` seconds; return the number.
 
-    Messages for a full queue do not block those for other queues.
+    The messages of a living worker wait longer. It is probably only slow, and its own copy is not
+    flagged as a repeat, so the call could run twice.
 
     Raises:
         PublishFailed: the broker refused some messages, which stay in the outbox.
     """
     control.store.traffic.held.release_orphans()
-    total = 0
-    kept: dict[str, str] = {}
-    stuck: set[str] = set()
-    before = now - timedelta(seconds=age)
-    while messages := control.store.traffic.outbox.list_unsent(before, BATCH, without=stuck):
-        if delayed := [message.as_repeat() for message in messages if message.delay]:
-            control.store.timers.adopt(delayed)
-            continue
-        refused = publish(control, [message.as_repeat() for message in messages])
+    sweeper = _Sweeper(control, flow_cache)
+    sweeper.publish(now - timedelta(seconds=age), waits_for_workers=True)
+    if sweeper.has_waited:
+        longest = max(age, scaled(SLOW_WORKER_AGE))
+        sweeper.publish(now - timedelta(seconds=longest), waits_for_workers=False)
+    if sweeper.refused:
+        raise PublishFailed(sweeper.refused)
+    return sweeper.published
+
+
+class _Sweeper:
+    """One sweep of the outbox; messages that have to stay do not block those for other queues."""
+
+    def __init__(self, control: Control, flow_cache: FlowCache) -> None:
+        self._control = control
+        self._flow_cache = flow_cache
+        self.published = 0
+        self.refused: dict[str, str] = {}
+        """The broker's reason for each message that stays."""
+        self.has_waited = False
+        """Whether any message was left to its worker."""
+
+    def publish(self, before: datetime, *, waits_for_workers: bool) -> None:
+        """Publish the messages that were written before a moment."""
+        store = self._control.store
+        blocked: set[str] = set()
+        while page := store.traffic.outbox.list_unsent(before, BATCH, without=blocked):
+            if delayed := [message.as_repeat() for message in page if message.delay]:
+                store.timers.adopt(delayed)
+                continue
+            waiting = self._left_to_workers(page) if waits_for_workers else []
+            self.has_waited |= bool(waiting)
+            waiting_ids = {message.message.id for message in waiting}
+            stuck = self._send(
+                [message for message in page if message.message.id not in waiting_ids]
+            )
+            if len(page) < BATCH:
+                break
+            blocked |= {message.queue for message in (*waiting, *stuck)}
+
+    def _left_to_workers(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
+        """Return the messages whose workers live, and can publish them because their queues exist."""
+        if not any(message.publisher for message in messages):
+            return []
+        living = self._control.store.worker_reports.processes()
+        queues = self._flow_cache.fresh().consumers
+        return [
+            message
+            for message in messages
+            if message.publisher in living and message.queue.removesuffix(DEAD) in queues
+        ]
+
+    def _send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
+        """Publish messages as repeats; return those that stay in the outbox."""
+        if not messages:
+            return []
+        refused = publish(self._control, [message.as_repeat() for message in messages])
         left = [message for message in messages if message.message.id in refused]
-        total += len(messages) - len(left)
-        parked = _park(control, flow_cache, left, refused) if left else set()
-        kept |= {name: why for name, why in refused.items() if name not in parked}
-        stuck |= {message.queue for message in left if message.message.id not in parked}
-        if len(messages) < BATCH:
-            break
-    if kept:
-        raise PublishFailed(kept)
-    return total
+        self.published += len(messages) - len(left)
+        parked = _park(self._control, self._flow_cache, left, refused) if left else set()
+        self.refused |= {name: why for name, why in refused.items() if name not in parked}
+        return [message for message in left if message.message.id not in parked]
 
 
 class LeasedCalls:

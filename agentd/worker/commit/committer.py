@@ -10,6 +10,7 @@ calls are found finished and only the committed outputs are published again, und
 
 from __future__ import annotations
 
+import os
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
@@ -43,6 +44,7 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tags import TagRow
+from flowctl.model.cluster.reports import process_name
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
@@ -66,6 +68,7 @@ class Committer:
         self, control: Control, callbacks: CommitterCallbacks, worker: str, consumer: Consumer
     ) -> None:
         self._control = control
+        self._worker = worker
         self._consumer = consumer
         self._callbacks = callbacks
         self._duplicates = Duplicates(control, worker)
@@ -103,6 +106,7 @@ class Committer:
     def start(self) -> None:
         """Start the thread."""
         self._control.store.traffic.preload()  # or the first call would wait for imports
+        self._control.store.traffic.outbox.set_publisher(process_name(self._worker, os.getpid()))
         self._thread.start()
         self._timers.start()
 

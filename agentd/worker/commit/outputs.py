@@ -25,7 +25,7 @@ from flowctl.system.backoff import Backoff
 _PAUSES = Backoff(0.02, 0.15, factor=1.5)
 """Seconds between attempts at a full queue: short, so that messages continue soon after it has room."""
 LATE = 1.0
-"""Seconds after which outputs count as late; the scheduler resends what is in the outbox for 5 s."""
+"""Seconds after which outputs count as late; the scheduler resends old ones unless their call is leased."""
 MAX_RETRY_BATCH = 256
 """Maximum messages in one attempt at a queue that was full."""
 _ROUTED_BY = 4

@@ -28,7 +28,7 @@ _recorded_input = attrgetter("finished.given.text")
 MAX_HELD_BATCH = 512
 """The same for calls that were held: their commit and the taking of further ones have more statements."""
 MARK_SENT_INTERVAL = 1.0
-"""Seconds for which published messages may stay in the outbox; after 5 s the scheduler resends them."""
+"""Seconds for which published messages may stay in the outbox; after a crash, the scheduler resends them."""
 
 
 class Round(NamedTuple):

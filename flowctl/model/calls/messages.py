@@ -296,6 +296,8 @@ class Outgoing(Struct, frozen=True, kw_only=True):
 
     queue: str
     message: Message
+    publisher: str = ""
+    """In the outbox: the worker process that has written it, and publishes it unless it dies."""
     delay: float = 0.0
 
     def as_repeat(self) -> Outgoing:

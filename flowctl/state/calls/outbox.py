@@ -32,6 +32,10 @@ _TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "mess
 class Outbox(Repository):
     """Unsent messages."""
 
+    def set_publisher(self, process: str) -> None:
+        """Mark the messages that are written from now on as those of a worker process."""
+        self.database.publisher = process
+
     @reading
     def unsent_message(self, message_id: str) -> Outgoing | None:
         """Return the message with this ID if the broker has not confirmed it yet."""
@@ -152,10 +156,12 @@ def forget(database: Database, messages: Sequence[Outgoing]) -> None:
 def outbox_rows(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows:
     """Return the rows of messages with their owners."""
     now = micros(database.clock.now())
-    rows = [
-        (sent.message.id, sent.message.attempt, owner, sent.queue, now, encode(sent))
-        for owner, sent in messages
-    ]
+    rows = []
+    for owner, sent in messages:
+        # Workers leave repeats to the scheduler.
+        publisher = "" if sent.message.again else database.publisher
+        stored = encode(structs.replace(sent, publisher=publisher))
+        rows.append((sent.message.id, sent.message.attempt, owner, sent.queue, now, stored))
     return Rows(_COLUMNS, rows)
 
 

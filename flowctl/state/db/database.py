@@ -93,6 +93,8 @@ class Database(ProcessBound):
         super().__init__()
         self.driver = driver
         self.clock = clock
+        self.publisher = ""
+        """The worker process that publishes what is written to the outbox; empty in other programs."""
         self._required_schema = required_schema
         self._timer = SystemClock()
         self._clock_due = 0.0

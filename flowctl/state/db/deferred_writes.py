@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NoReturn
 
-from flowctl.clock import Clock
+from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 
 
@@ -21,10 +21,11 @@ class DeferredWrites:
     """Takes the place of a `Database`, its driver and its cursor in the functions of `bulk_sql.py`."""
 
     def __init__(
-        self, clock: Clock, inserts: Mapping[str, set[str]], deletes: Mapping[str, set[str]]
+        self, database: Database, inserts: Mapping[str, set[str]], deletes: Mapping[str, set[str]]
     ) -> None:
         """Accept inserts into these tables with exactly these columns, and deletions by these keys."""
-        self.clock = clock
+        self.clock = database.clock
+        self.publisher = database.publisher
         self._inserts, self._deletes = inserts, deletes
         self.deleted: dict[str, Rows] = {}
         self.inserted: dict[str, Rows] = {}

@@ -81,7 +81,7 @@ class SingleStatement(Repository):
 
     @single_statement
     def _run(self, write: Callable[[Database], T]) -> T | None:
-        writes = DeferredWrites(self.database.clock, _INSERTS, _DELETES)
+        writes = DeferredWrites(self.database, _INSERTS, _DELETES)
         value = write(cast("Database", writes))
         if "call" not in writes.inserted:  # its key keeps a repeated statement from writing twice
             raise NeedsTransaction("call")

@@ -6,12 +6,13 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.cluster.reports import Fire
+from flowctl.model.cluster.reports import Confirmation, Fire
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.queues import queues
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, sweep
+from tests import stores
 
 QUEUE = "shop.parse.rows"
 
@@ -58,6 +59,57 @@ def test_stale_outbox_entry_is_sent_and_flagged(control, clock, forget):
     assert sweep(control, shelf, clock.now(), 5) == 1
     assert [(message.id, message.again) for message in control.broker.peek(QUEUE)] == [("c1", True)]
     assert unsent_ids(control, clock) == []
+
+
+def commit_as_worker(control, *messages):
+    """Leave messages in the outbox, as a worker does between its commit and the broker's confirmation."""
+    process = Confirmation(worker="w", pid=7, network="shop", deployment="d", position=0)
+    control.store.worker_reports.confirm(process, 3600)
+    control.store.traffic.outbox.set_publisher("w:7")
+    control.store.traffic.recorder.commit([stores.finished_commit("parent", *messages)])
+    control.store.traffic.outbox.set_publisher("")
+
+
+def test_a_slow_worker_keeps_its_messages_for_a_minute(control, clock, forget, declare):
+    declare(parse={})
+    control.broker.declare([QueueSpec(name=QUEUE)])
+    commit_as_worker(control, outgoing("slow"))
+    forget(outgoing("left"))
+    clock.pass_(6)
+    assert sweep(control, FlowCache(control), clock.now(), 5) == 1
+    assert unsent_ids(control, clock) == ["slow"]
+    clock.pass_(outbox.SLOW_WORKER_AGE)
+    assert sweep(control, FlowCache(control), clock.now(), 5) == 1
+
+
+def test_the_messages_of_a_replaced_worker_are_sent_soon(control, clock, declare):
+    declare(parse={})
+    control.broker.declare([QueueSpec(name=QUEUE)])
+    commit_as_worker(control, outgoing())
+    successor = Confirmation(worker="w", pid=8, network="shop", deployment="d", position=0)
+    control.store.worker_reports.confirm(successor, 3600)
+    clock.pass_(6)
+    assert sweep(control, FlowCache(control), clock.now(), 5) == 1
+
+
+def test_a_living_worker_does_not_keep_messages_for_a_deleted_queue(control, clock):
+    commit_as_worker(control, outgoing())
+    clock.pass_(6)
+    sweep(control, FlowCache(control), clock.now(), 5)
+    assert [message.id for message in control.broker.peek("shop.unroutable")] == ["c1"]
+
+
+def test_a_slow_worker_with_many_messages_does_not_block_other_queues(
+    control, clock, forget, declare
+):
+    declare(parse={}, store={})
+    other = "shop.store.rows"
+    control.broker.declare([QueueSpec(name=QUEUE), QueueSpec(name=other)])
+    commit_as_worker(control, *(outgoing(f"c{number}") for number in range(outbox.BATCH + 1)))
+    clock.pass_(1)
+    forget(outgoing("left", other))
+    clock.pass_(6)
+    assert sweep(control, FlowCache(control), clock.now(), 5) == 1
 
 
 def test_entry_for_a_full_queue_stays(control, clock, forget, declare):
