@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
 from msgspec import Struct
 
@@ -13,6 +14,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.planning import findings
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
+from flowctl.services.queues import queue_contents
 from schedulerd.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
 from schedulerd.queues.quiet_queues import QuietQueues
 
@@ -23,7 +25,7 @@ class Snapshot(Struct, frozen=True):
     model: CachedFlows
     fleet: Fleet
     depths: Mapping[str, Depth]
-    """By queue; empty while the broker is unavailable."""
+    """By queue, without delayed messages; empty while the broker is unavailable."""
     blocked: Finding | None
     """Why the broker refuses messages; None if it accepts them."""
 
@@ -58,7 +60,9 @@ class SnapshotReader:
         if not model.queues:
             return {}, None
         try:
-            depths = self.quiet.measure(model, fleet, self._control.broker.depth)
+            depths = self.quiet.measure(
+                model, fleet, partial(queue_contents.due_depths, self._control)
+            )
         except BrokerUnavailable as error:
             return {}, findings.blocked_broker(error.message, error.remedy)
         return depths, obstacles.broker(self._control)

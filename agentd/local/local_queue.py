@@ -61,7 +61,7 @@ class LocalQueue:
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
         self._partitioned: dict[str, SocketSpec] = {}
-        """The sockets that have held a call for its partition."""
+        """The sockets that hold calls for their partitions."""
         self._held_due_in = inf
         self._held_lengths: dict[str, int] = {}
         self._active: dict[Key, ActiveCall] = {}
@@ -97,6 +97,8 @@ class LocalQueue:
             admission.cancellations = self._cancellations
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
+                if route.socket.spec.has_partitions:
+                    self._partitioned[route.socket.queue] = route.socket.spec
                 self._consumers[queue] = route.processor.id
                 self._admissions[queue] = admission
                 self._broker.default_ranks[queue] = route.rank
@@ -264,7 +266,6 @@ class LocalQueue:
             if decided:
                 return
         else:
-            self._partitioned[held.socket] = call.route.socket.spec
             repeats = [call.message.id] if call.may_be_duplicate else []
             self._control.store.traffic.partitions.hold(self._partitioned, [held], repeats)
         self._release([call])

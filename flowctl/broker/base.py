@@ -52,6 +52,21 @@ class Depth(Struct, frozen=True, kw_only=True):
     held: int = 0
     """Calls that wait in the database for their partition or a decision; counted like `delayed`."""
 
+    def __add__(self, other: Depth) -> Depth:
+        """Return the depth of two places together."""
+        return Depth(
+            ready=self.ready + other.ready,
+            unacked=self.unacked + other.unacked,
+            consumers=self.consumers + other.consumers,
+            delayed=self.delayed + other.delayed,
+            held=self.held + other.held,
+        )
+
+    @property
+    def waiting(self) -> int:
+        """The number of messages that are due, and that no worker has started."""
+        return self.ready + self.held
+
     @property
     def total(self) -> int:
         """The number of all messages."""

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.commit import Recorder
     from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
+    from flowctl.state.calls.left_values import LeftValues
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
@@ -108,6 +109,8 @@ class Traffic:
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("calls.joins", "Joins")
     """Values that wait in joins and gathers."""
+    left_values: LeftValues = _repository("calls.left_values", "LeftValues")
+    """Values that waited in a join when its socket was removed."""
     held: HeldCalls = _repository("calls.held_calls", "HeldCalls")
     """Calls that wait for their partition, their turn or a decision."""
     partitions: Partitions = _repository("calls.partitions", "Partitions")

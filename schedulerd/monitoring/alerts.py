@@ -171,7 +171,7 @@ class AlertMonitor:
     def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
         now = self._control.clock.monotonic()
         histories = {
-            name: self._histories.get(name, DepthHistory()).add(depth.ready, now)
+            name: self._histories.get(name, DepthHistory()).add(depth.waiting, now)
             for name, depth in depths.items()
         }
         self._histories = histories
@@ -220,7 +220,7 @@ def queue_readings(
     name = spec.name
     network = name.partition(".")[0]
     depth = depths.get(name)
-    ready = float(depth.ready) if depth else None
+    ready = float(depth.waiting) if depth else None
     if name.endswith(".dead"):
         yield ("queue", network, name, "dead"), ready
         return
@@ -228,7 +228,7 @@ def queue_readings(
     growing = full = None
     if depth and (history := histories.get(name)):
         growing = 0.0 if history.growing_since is None else now - history.growing_since
-        seconds = seconds_until_full(depth.ready, history.growth, spec.max_length)
+        seconds = seconds_until_full(depth.waiting, history.growth, spec.max_length)
         full = inf if seconds is None else seconds
     yield ("queue", network, name, "growing"), growing
     if spec.max_length:
@@ -241,7 +241,7 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     found: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
         depth, network = seen.depths.get(queue), queue.partition(".")[0]
-        if not (depth and depth.ready and owner in processors):
+        if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:
             cause = blocked_messages.obstacle(processors[owner])

@@ -71,7 +71,7 @@ def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
     """Return the measurements of queues."""
     values: dict[Series, float] = {}
     for name, depth in depths.items():
-        values["queue", name, "ready"] = depth.ready
+        values["queue", name, "ready"] = depth.waiting
         values["queue", name, "unacked"] = depth.unacked
     return values
 
@@ -83,7 +83,7 @@ def network_values(
     values: dict[Series, float] = defaultdict(float)
     for name in owners.keys() & depths:
         metric = "dead" if name.endswith(DEAD) else "ready"
-        values["network", owners[name][0], metric] += depths[name].ready
+        values["network", owners[name][0], metric] += depths[name].waiting
     return values
 
 

@@ -53,7 +53,7 @@ class TrafficMeter:
         """Return the traffic since the last call, and begin to count again."""
         since, self._at = self._at, now
         held = {
-            name: depth.ready + depth.unacked
+            name: depth.waiting + depth.unacked
             for name, depth in depths.items()
             if name in model.consumers
         }

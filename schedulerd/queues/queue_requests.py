@@ -141,9 +141,9 @@ class QueueRequests:
         control, (queue, *others) = self._control, request.queues
         match request.act:
             case QueueAction.PURGE:
-                return queue_contents.purge(control, queue)
+                return queue_contents.delete(control, queue)
             case QueueAction.REMOVE:
-                return queue_contents.remove(control, queue, request.ids or ())
+                return queue_contents.delete(control, queue, request.ids or ())
             case QueueAction.MOVE:
                 count = queue_contents.move(
                     control, queue, others[0], ids=request.ids, limit=request.limit
@@ -157,7 +157,7 @@ class QueueRequests:
             case QueueAction.DELETE:
                 return sum(control.broker.delete(name) for name in request.queues)
             case QueueAction.EMPTY:
-                return queue_contents.delete_all(control, request.queues)
+                return queue_contents.delete_queues(control, request.queues)
             case _:
                 self._declare(request.queues)
                 return 0

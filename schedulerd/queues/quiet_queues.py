@@ -111,6 +111,6 @@ def _idle_beats(fleet: Fleet) -> Beats:
 
 def _is_quiet(name: str, depth: Depth | None) -> bool:
     """Return whether a queue exists, is empty, and has a consumer if it needs one."""
-    if depth is None or depth.ready or depth.unacked:
+    if depth is None or depth.waiting or depth.unacked:
         return False
     return depth.consumers > 0 or name.endswith(DEAD)

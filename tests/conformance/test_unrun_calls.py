@@ -395,7 +395,7 @@ def test_accounts_have_the_rights_to_end_and_reopen_calls(
             owner.broker.publish([Outgoing(queue=GATHERED, message=values[1])])
             with team.store(f"unrun_{role}") as store:
                 for queue in (WORK, GATHERED):
-                    queue_contents.purge(replace(opened, store=store), queue)
+                    queue_contents.delete(replace(opened, store=store), queue)
             assert (end_of(owner, canvas), end_of(owner, values[0].id)) == (
                 ("finished", ""),
                 ("joined", ""),

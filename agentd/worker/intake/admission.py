@@ -92,6 +92,8 @@ def refuse_without_time(call: ActiveCall, _admission: Admission) -> Decision | N
     plug = call.route.inbound
     if plug is None or not plug.spec.delay.until or call.message.content_type == ABSENT:
         return None
+    if call.message.timed:
+        return None
     try:
         seconds_left(plug.spec.delay, call.message, call.received_at)
     except Malformed as error:

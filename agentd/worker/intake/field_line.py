@@ -112,6 +112,8 @@ def _unread_time(call: ActiveCall) -> list[StoredField]:
     plug = call.route.inbound
     if plug is None or not plug.spec.delay.until or call.state is not CallState.RECEIVED:
         return []
+    if call.message.timed:
+        return []
     return unread(plug.spec.delay.until, call.message, call.message.argument)
 
 

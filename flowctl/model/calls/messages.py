@@ -185,6 +185,8 @@ class Message(Value, frozen=True, kw_only=True):
     """The time after which its call must not start."""
     scheduled: bool = False
     """The scheduler sent it, so a pause of the schedule cancels it."""
+    timed: bool = False
+    """Its plug has delayed it, so a later change of that delay does not concern it."""
     reason: str = ""
     """In a dead-letter queue: the reason."""
     origin: str = ""

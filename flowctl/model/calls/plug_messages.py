@@ -49,7 +49,8 @@ def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:
     if plug.spec.delay:
         with suppress(Malformed):
             delay = seconds_left(plug.spec.delay, message, now)
-            return Outgoing(queue=plug.queue, message=message, delay=delay)
+            timed = msgspec.structs.replace(message, timed=True)
+            return Outgoing(queue=plug.queue, message=timed, delay=delay)
     return Outgoing(queue=plug.queue, message=message)
 
 

@@ -15,14 +15,14 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import renames
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import queue_contents
 from flowctl.text.formatting import plural
 
 
 def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
     names = abandoned_queues(_with_copies(control, changes), target)
-    return queues.count_waiting(control, names) if names else {}
+    return queue_contents.count_left_by_removal(control, names) if names else {}
 
 
 def join_warnings(control: Control, changes: Changes) -> Iterator[str]:
@@ -134,5 +134,5 @@ def _count_waiting(control: Control, network: str) -> dict[str, int]:
     found = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
         for queue, depth in queue_contents.depths(control, owners).items():
-            found[owners[queue]] += depth.ready + depth.delayed
+            found[owners[queue]] += depth.waiting + depth.delayed
     return found

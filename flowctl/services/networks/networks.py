@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import Network, Topology
 from flowctl.recipe.changes.diff import diff, differences
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.queues import orphaned_queues, queues
+from flowctl.services.queues import orphaned_queues, queue_contents, queues
 from flowctl.text.formatting import plural
 
 
@@ -72,7 +72,7 @@ def delete(
         queues.throw_all(control, names)
     elif not force:
         refuse_while_waiting(
-            queues.count_waiting(control, names),
+            queue_contents.count_left_by_removal(control, names),
             name,
             "add --purge to drop them, or --force to leave them in their queues",
         )
@@ -90,15 +90,16 @@ def delete(
     gone = control.store.journal.run_locked(act)
     if purge:
         gone = gone | {"queue": queues.delete_all(control, names)}
-    elif force:
+    else:
         orphaned_queues.record(control, _nonempty_queues(control, names))
     return gone
 
 
 def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:
-    """Return the queues that contain messages, or all of them if the broker is unavailable."""
+    """Return the queues that contain messages or will get some, or all of them if the broker is unavailable."""
+    busy = control.store.traffic.outbox.busy_queues(names)
     try:
-        return list(queues.count_waiting(control, names))
+        return sorted(busy.union(queues.count_waiting(control, names)))
     except BrokerUnavailable:
         return names
 

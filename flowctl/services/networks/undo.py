@@ -307,7 +307,8 @@ def _refuse_invalid(
     gone = affected.abandoned_queues(planned.changes, planned.spec)
     if gone and not force:
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
-        refuse_while_waiting(queues.count_waiting(control, gone), entry.network, remedy)
+        waiting = queue_contents.count_left_by_removal(control, gone)
+        refuse_while_waiting(waiting, entry.network, remedy)
 
 
 def _carry_out(control: Control, planned: _UndoPlan) -> None:

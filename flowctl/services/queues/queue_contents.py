@@ -1,40 +1,55 @@
-"""The content of queues as users see it: held calls, the messages at the broker, and the delayed ones.
+"""The backlog: counts, lists, moves and ends the messages of queues, in whichever of the `places` they wait.
 
-The functions are those of `Broker`. For accounts that may only publish, the scheduler calls them.
+Other services read and change waiting messages only through this module, so that none misses a place.
 Calls end when their messages are deleted, and are reopened when these return from the trash.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
-
-from msgspec import structs
+from contextlib import contextmanager, suppress
 
 from flowctl.broker.base import Depth
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.naming import DEAD, is_trash
 from flowctl.services.control import Control
-from flowctl.services.queues import held_calls, unrun_calls
-
-PAGE = 500
-"""Delayed messages that are read at once."""
+from flowctl.services.queues import places, unrun_calls
+from flowctl.services.queues.places import BrokerMessages, DelayedMessages, Place
 
 
 def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
-    """Return the depths of these queues, with `delayed` and `held`; missing queues without either are omitted."""
-    names = list(queues)
+    """Return the depths of these queues; one that the broker lacks is omitted, unless messages wait for it."""
     # In the order in which a message moves, so that it is seldom missed on its way.
-    delayed = control.store.timers.counts(names)
-    found = control.broker.depth(names)
-    for name, count in delayed.items():
-        depth = found.get(name, Depth())
-        found[name] = structs.replace(depth, delayed=depth.delayed + count)
-    for name, (held, running) in control.store.traffic.held.depths(names).items():
-        depth = found.get(name, Depth())
-        found[name] = structs.replace(depth, held=held, unacked=depth.unacked + running)
+    return _sum_depths(control, queues, reversed(places.IN_ORDER))
+
+
+def due_depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
+    """Return the same without timers, of which there may be millions; for those who count often."""
+    kinds = (kind for kind in reversed(places.IN_ORDER) if kind is not DelayedMessages)
+    return _sum_depths(control, queues, kinds)
+
+
+def _sum_depths(
+    control: Control, queues: Iterable[str], kinds: Iterable[type[Place]]
+) -> dict[str, Depth]:
+    names = list(queues)
+    found: dict[str, Depth] = {}
+    if not names:
+        return found
+    for kind in kinds:
+        for name, depth in kind(control).depths(names).items():
+            found[name] = found[name] + depth if name in found else depth
     return found
+
+
+def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, int]:
+    """Return the number of messages that stay in each of these queues if its socket or plug is removed."""
+    names = list(queues)
+    counts = control.store.traffic.left_values.count_if_removed(names)
+    for name, depth in depths(control, names).items():
+        counts[name] = counts.get(name, 0) + depth.total
+    return {name: count for name, count in sorted(counts.items()) if count}
 
 
 def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
@@ -43,27 +58,16 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
     Raises:
         NotFound: there is no such queue.
     """
-    count = (
-        0
-        if _is_requested(control)
-        else control.store.traffic.held.depths([queue]).get(queue, (0,))[0]
-    )
-    held = held_calls.peek(control, queue, limit, offset) if offset < count else []
-    if len(held) >= limit:
-        return held
-    return held + _peek_queued(control, queue, limit - len(held), max(0, offset - count))
-
-
-def _peek_queued(control: Control, queue: str, limit: int, offset: int) -> list[Message]:
     found: list[Message] = []
-    with _unless_only_delayed(control, queue):
-        found = control.broker.peek(queue, limit=limit, offset=offset)
-    if len(found) >= limit or _is_requested(control):
-        return found
-    skipped = 0
-    if offset and not found:
-        skipped = max(0, offset - control.broker.depth([queue]).get(queue, Depth()).ready)
-    return found + control.store.timers.messages(queue, limit - len(found), skipped)
+    for place in _places(control):
+        some: list[Message] = []
+        with _unless_stored(control, queue):
+            some = place.peek(queue, limit - len(found), offset)
+        found += some
+        if len(found) >= limit:
+            break
+        offset = max(0, offset - place.count(queue)) if offset and not some else 0
+    return found
 
 
 def browse(control: Control, queue: str) -> Iterator[list[Message]]:
@@ -72,16 +76,9 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     Raises:
         NotFound: there is no such queue.
     """
-    if not _is_requested(control):
-        yield from held_calls.pages(control, queue)
-    yield from _browse_queued(control, queue)
-
-
-def _browse_queued(control: Control, queue: str) -> Iterator[list[Message]]:
-    with _unless_only_delayed(control, queue):
-        yield from control.broker.browse(queue)
-    if not _is_requested(control):
-        yield from control.store.timers.pages(queue, PAGE)
+    for place in _places(control):
+        with _unless_stored(control, queue):
+            yield from place.pages(queue)
 
 
 def move(
@@ -110,11 +107,21 @@ def _is_return(control: Control, source: str, target: str) -> bool:
     """Return whether messages move from the trash, or from a queue without a consumer, to wait again."""
     if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
         return False
-    flows, network = control.store.flows, source.partition(".")[0]
-    consumed = [socket.queue for socket in flows.sockets(network)] + [
-        plug.queue for plug in flows.plugs(network)
-    ]
+    flows = control.store.flows
+    network = source.partition(".")[0]
+    consumed = {socket.queue for socket in flows.sockets(network)}
+    consumed |= {plug.queue for plug in flows.plugs(network)}
     return source not in consumed
+
+
+def _move(control: Control, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+    count = 0
+    for place in _places(control):
+        with _unless_stored(control, source, has_found=count > 0):
+            count += place.move(source, target, ids, limit - count if limit else 0)
+        if limit and count >= limit:
+            break
+    return count
 
 
 def end_trashed(control: Control, trash: str) -> None:
@@ -123,88 +130,65 @@ def end_trashed(control: Control, trash: str) -> None:
         unrun_calls.end_purged(control, trash, browse(control, trash))
 
 
-def _move(control: Control, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
-    count = 0 if _is_requested(control) else held_calls.move(control, source, target, ids, limit)
-    if limit and count >= limit:
-        return count
-    with _unless_only_delayed(control, source):
-        count += control.broker.move(source, target, ids=ids, limit=limit and limit - count)
-    if (limit and count >= limit) or _is_requested(control):
-        return count
-    left = limit - count if limit else 0
-    return count + control.store.timers.move(source, target, ids=ids, limit=left)
-
-
-def purge(control: Control, queue: str) -> int:
-    """Delete all held, ready and delayed messages and return their number.
+def delete(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
+    """Delete all messages of a queue, or those named, and return their number.
 
     Raises:
         NotFound: there is no such queue.
     """
-    count, found = 0, _without_bodies(control, queue)
-    with _unless_only_delayed(control, queue):
-        count = control.broker.purge(queue)
-    count += _remove_delayed(control, queue)
-    # Workers may have received the first ones meanwhile.
-    unrun_calls.end_purged(control, queue, [found[max(0, len(found) - count) :]])
-    return count + _remove_held(control, queue)
-
-
-def remove(control: Control, queue: str, ids: Sequence[str]) -> int:
-    """Delete single messages and return how many there were.
-
-    Raises:
-        NotFound: there is no such queue.
-    """
-    removed, found = [], _without_bodies(control, queue)
-    with _unless_only_delayed(control, queue):
-        removed = [message_id for message_id in ids if control.broker.remove(queue, message_id)]
-    count = len(removed) + _remove_delayed(control, queue, ids)
-    ready, named = set(removed), set(ids)
-    gone = [
-        message for message in found if message.id in (named if message.delayed_until else ready)
-    ]
-    unrun_calls.end_purged(control, queue, [gone])
-    return count + _remove_held(control, queue, ids)
-
-
-def delete_all(control: Control, queues: Iterable[str]) -> int:
-    """Delete queues with their messages; return how many there were."""
-    names = list(queues)
-    count = control.broker.delete_all(names)
-    for name in control.store.timers.counts(names):
-        _remove_delayed(control, name)
+    count = 0
+    # Against the order of running: a message that moves on meanwhile is found in its next place.
+    for place in reversed(_places(control)):
+        with _unless_stored(control, queue, has_found=count > 0):
+            count += place.delete(queue, ids)
     return count
 
 
-def _without_bodies(control: Control, queue: str) -> list[Message]:
-    """Return the messages whose calls end if they are deleted from a queue; those in the trash have ended."""
-    if _is_requested(control) or is_trash(queue):
-        return []
-    pages = _browse_queued(control, queue)
-    return [
-        structs.replace(message, body=b"", content_type="") for page in pages for message in page
-    ]
+def delete_queues(control: Control, queues: Iterable[str]) -> int:
+    """Delete queues with their messages; return how many there were."""
+    names = list(queues)
+    count = control.broker.delete_all(names)
+    for place in _places(control):
+        if not isinstance(place, BrokerMessages):
+            for name in place.depths(names):
+                place.delete(name, None)
+    return count
 
 
-def _remove_delayed(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
-    return 0 if _is_requested(control) else control.store.timers.remove(queue, ids)
+def end_late_values(control: Control, queues: Iterable[str]) -> None:
+    """End the calls of values that workers stored in joins after the sockets of these queues were removed."""
+    values = control.store.traffic.left_values
+    for socket in values.count_if_removed(queues):
+        values.end_late(socket)
 
 
-def _remove_held(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
-    return 0 if _is_requested(control) else held_calls.delete(control, queue, ids)
+def release_held(control: Control, ids: Sequence[str]) -> int:
+    """Return held calls to their queues, and return their number; the scheduler sends those that do not fit."""
+    count = 0
+    for some in places.batches(ids):
+        messages = control.store.traffic.waits.take_out(some)
+        count += len(messages)
+        with suppress(PublishFailed):
+            places.publish_taken(control, messages)
+    return count
+
+
+def _places(control: Control) -> list[Place]:
+    if _is_requested(control):
+        return [places.RequestedMessages(control)]
+    return [kind(control) for kind in places.IN_ORDER]
 
 
 def _is_requested(control: Control) -> bool:
-    """Return whether the broker passes requests to the scheduler, whose answers include delayed messages."""
+    """Return whether the broker passes requests to the scheduler, whose answers include all places."""
     return bool(getattr(control.broker, "is_requested", False))
 
 
 @contextmanager
-def _unless_only_delayed(control: Control, queue: str) -> Iterator[None]:
-    """Ignore that the broker lacks a queue if messages are delayed for it."""
+def _unless_stored(control: Control, queue: str, *, has_found: bool = False) -> Iterator[None]:
+    """Ignore that the broker lacks a queue if the database has, or just had, messages for it."""
     try:
         yield
     except NotFound as error:
-        if error.name != queue or not control.store.timers.counts([queue]):
+        if error.name != queue or not (has_found or depths(control, [queue])):
             raise

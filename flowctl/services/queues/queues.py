@@ -236,7 +236,7 @@ def purge(
     if not for_good:
         return trash.throw(control, queue, command, progress=progress)
     number = _note(control, "purge", f"{command} --for-good", [queue], "")
-    count = queue_contents.purge(control, queue)
+    count = queue_contents.delete(control, queue)
     return _record_deletion(control, number, count)
 
 
@@ -251,7 +251,7 @@ def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool =
     if not for_good:
         return trash.throw(control, queue, command, named)
     number = _note(control, "remove", f"{command} --for-good", [queue], "")
-    count = queue_contents.remove(control, queue, named)
+    count = queue_contents.delete(control, queue, named)
     return _record_deletion(control, number, count)
 
 
@@ -443,7 +443,7 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
         return 0
     control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
-    return queue_contents.delete_all(control, names)
+    return queue_contents.delete_queues(control, names)
 
 
 def throw_all(control: Control, names: Iterable[str]) -> None:

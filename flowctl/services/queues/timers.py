@@ -15,7 +15,7 @@ from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.services.control import Control
-from flowctl.services.queues import held_calls
+from flowctl.services.queues import queue_contents
 
 BATCH = 500
 """Timers that fire in one transaction."""
@@ -108,6 +108,6 @@ class CancelledTimers:
             if store.worker_reports.unconfirmed_workers(position):
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)
-            count += held_calls.release(self._control, store.traffic.waits.cancelled(keys))
+            count += queue_contents.release_held(self._control, store.traffic.waits.cancelled(keys))
         self._position, self._revision = position, revision
         return count

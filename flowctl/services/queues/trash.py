@@ -81,7 +81,7 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
 
 
 def _forget(control: Control, queue: str) -> None:
-    if control.store.timers.counts([queue]):
+    if queue_contents.depths(control, [queue]).get(queue, Depth()).delayed:
         return
     if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):
         control.store.journal.forget_trash([queue])
@@ -132,7 +132,7 @@ def _delete(control: Control, found: Sequence[Trash]) -> int:
     if not names:
         return 0
     try:
-        queue_contents.delete_all(control, names)
+        queue_contents.delete_queues(control, names)
     except BrokerUnavailable:
         return 0  # those that are gone are forgotten the next time
     control.store.journal.forget_trash(names)

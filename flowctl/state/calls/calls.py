@@ -19,6 +19,7 @@ from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
+from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
@@ -32,7 +33,6 @@ from flowctl.state.db.traffic_tables import (
     EventRow,
     FiringRow,
     ResultRow,
-    SlotRow,
     StreamValueRow,
 )
 from flowctl.state.records.retention import expired_calls
@@ -462,7 +462,8 @@ class Calls(Repository):
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
         ids += patterns_of(self.database, ids)
         forget_canvases(self.database, ids)
-        for table in (ResultRow, StreamValueRow, SlotRow, FiringRow):
+        delete_values(self.database, ids)
+        for table in (ResultRow, StreamValueRow, FiringRow):
             delete(self.database, table, table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
         gone = delete(self.database, CallRow, CallRow.id.in_(ids))

@@ -43,6 +43,7 @@ from flowctl.state.db.traffic_tables import (
     DroppedRow,
     SlotRow,
 )
+from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
@@ -102,7 +103,7 @@ class Cancels(Repository):
         after = self._aftermath(call_id, rows[0][0], now)
         if not self._let_go([call_id]):
             return False
-        self._close([CallRow.id == call_id], now)
+        self._close([CallRow.id == call_id])
         if after:
             put(self.database, [(call_id, sent) for sent in after.outgoing])
             write_omissions(self.database, after.records)
@@ -146,7 +147,7 @@ class Cancels(Repository):
         self._notify_outer(canvas_id, now)
         self._drop(ids, now)
         close_patterns(self.database, patterns_of(self.database, ids), CallStatus.CANCELLED, now)
-        self._close([CallRow.id.in_(ids)], now)
+        self._close([CallRow.id.in_(ids)])
         forget_canvases(self.database, ids)
         return True
 
@@ -180,7 +181,7 @@ class Cancels(Repository):
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         values = self._let_go(ids)
         self._drop([run_id], now)
-        self._close([mine], now)
+        self._close([mine])
         forget_canvases(self.database, canvases)
         query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(ACTIVE)))
         event = Event(
@@ -233,17 +234,9 @@ class Cancels(Repository):
         """Return all networks that the present user may read."""
         return [name for (name,) in select(self.database, [NetworkRow.name])]
 
-    def _close(self, where: Sequence[Any], now: datetime) -> None:
+    def _close(self, where: Sequence[Any]) -> None:
         """Close calls that wait for something which will not happen."""
-        update(
-            self.database,
-            CallRow,
-            [*where, CallRow.status == CallStatus.WAITING],
-            status=CallStatus.CANCELLED,
-            finished_at=now,
-            failure=BY_USER,
-            error=f"{BY_USER.type}: {BY_USER.message}",
-        )
+        record_cancelled(self.database, [*where, CallRow.status == CallStatus.WAITING], BY_USER)
 
     @reading
     def last_cancellation(self) -> int:

@@ -25,7 +25,7 @@ from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, update, within
-from flowctl.state.db.tables import SocketRow, columns
+from flowctl.state.db.tables import PlugRow, SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 
 RUNNING, ENDED = "running", "ended"
@@ -217,7 +217,8 @@ def release_held(
     `is_decided` means that they are calls of approvals, whose workers are to carry out the decision.
     """
     calls = _remove(database, ids)
-    back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
+    homes = {} if target else _homes(database, calls)
+    back = [Outgoing(queue=target or homes[call.queue], message=call.message) for call in calls]
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:
@@ -225,6 +226,16 @@ def release_held(
     if target is not None:
         put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back
+
+
+def _homes(database: Database, calls: Sequence[HeldCall]) -> dict[str, str]:
+    """Return where the calls of each queue return to: to their socket if only their plug was removed."""
+    homes = {}
+    for queue, socket in {(call.queue, call.socket) for call in calls}:
+        has_lost_plug = queue != socket and not count(database, PlugRow, PlugRow.queue == queue)
+        has_socket = has_lost_plug and count(database, SocketRow, SocketRow.queue == socket)
+        homes[queue] = socket if has_socket else queue
+    return homes
 
 
 def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:

@@ -50,6 +50,15 @@ class Outbox(Repository):
         return {row[0]: row[1] for row in rows}
 
     @reading
+    def busy_queues(self, queues: Collection[str]) -> set[str]:
+        """Return those of these queues for which a message is unconfirmed, or is claimed by a long call."""
+        found: set[str] = set()
+        for column in (OutboxRow.queue, CallOwnerRow.queue):
+            query = column.model.select(column).distinct()
+            found |= {queue for (queue,) in self.database.rows(query)}
+        return found.intersection(queues)
+
+    @reading
     def list_unsent(
         self, older_than: datetime, limit: int, *, without: Collection[str] = ()
     ) -> list[Outgoing]:

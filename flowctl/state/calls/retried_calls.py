@@ -20,8 +20,9 @@ from flowctl.state.calls.canvas import Canvases
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import select, update, write_events
+from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
+from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 
 _AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
 
@@ -59,11 +60,8 @@ class RetriedCalls(Repository):
     def give_up(self, ids: Sequence[str]) -> None:
         """Record these failed calls as cancelled."""
         for some in chunks(ids):
-            update(
-                self.database, CallRow, [CallRow.id.in_(some), CallRow.status == CallStatus.FAILED],
-                status=CallStatus.CANCELLED, finished_at=self.database.clock.now(), failure=BY_USER,
-                error=f"{BY_USER.type}: {BY_USER.message}",
-            )  # fmt: skip
+            failed = [CallRow.id.in_(some), CallRow.status == CallStatus.FAILED]
+            record_cancelled(self.database, failed, BY_USER)
 
     def find_awaited(self, calls: Sequence[Call]) -> list[Call]:
         """Return those of these calls for whose retry a gather or join waits, unless their run was cancelled."""
@@ -107,9 +105,6 @@ class RetriedCalls(Repository):
                 for id_, network, run_id, error in select(self.database, fields, *failed)
             ],
         )  # fmt: skip
-        count = update(
-            self.database, CallRow, failed,
-            status=CallStatus.QUEUED, finished_at=None, failure=None, error="", **values,
-        )  # fmt: skip
+        count = record_reopened(self.database, failed, CallStatus.QUEUED, **values)
         Canvases(self.database).reopen(ids)
         return count

@@ -1,7 +1,7 @@
 """Deletes objects together with everything that refers to them.
 
-Rows with foreign keys are deleted by cascades of the database. This module handles the rest: values
-in joins, due times, and messages and claims of deleted queues.
+Rows with foreign keys are deleted by cascades of the database. This module handles the rest. Waiting
+messages are never deleted here: they continue if their socket returns.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from peewee import SQL
+from peewee import SQL, fn
 
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
@@ -29,23 +29,26 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
-    CallOwnerRow,
     CallRow,
     EventRow,
     FireRow,
     FiringRow,
     GatheringRow,
-    HeldCallRow,
-    OutboxRow,
     ResultRow,
     RunTagRow,
     SlotRow,
     StreamValueRow,
     TaskEntryRow,
 )
+from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 from flowctl.state.networks.locks import remove_lock
 
 _NO_SOCKET = Failure(type=REMOVED, message="its socket was removed")
+IS_LEFT = (
+    "EXISTS (SELECT 1 FROM call WHERE call.id = call_id AND call.worker = '' AND call.started_at IS NULL"
+    f" AND call.status || '' IN ('{CallStatus.CANCELLED}', '{CallStatus.QUEUED}'))"
+)
+"""The SQL condition that a row of `slot` was unused when its socket was removed; a move first reopens its call."""
 _IN_NETWORK: tuple[Any, ...] = (
     ProcessorRow,
     TaskRow,
@@ -58,23 +61,29 @@ _IN_NETWORK: tuple[Any, ...] = (
 
 
 def forget_sockets(database: Database, network: str, names: Iterable[str]) -> None:
-    """Cancel the calls that wait at these sockets, and delete their values and due times."""
+    """End the calls whose values wait at these sockets, and delete their due times."""
     for name in names:
-        full = f"{network}.{name}"
-        update(
-            database,
-            CallRow,
-            [
-                CallRow.status == CallStatus.WAITING,
-                CallRow.id.in_(SlotRow.select(SlotRow.call_id).where(SlotRow.socket == full)),
-            ],
-            status=CallStatus.CANCELLED,
-            finished_at=database.clock.now(),
-            failure=_NO_SOCKET,
-            error=f"{_NO_SOCKET.type}: {_NO_SOCKET.message}",
-        )
-        for table in (SlotRow, GatheringRow, FiringRow, FireRow):
-            delete(database, table, table.socket == full)
+        socket = f"{network}.{name}"
+        end_values(database, socket)
+        delete(database, FireRow, FireRow.socket == socket)
+
+
+def end_values(database: Database, socket: str) -> None:
+    """End the calls whose values wait at a removed socket, like those of the messages in its queue."""
+    where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(_value_ids(socket))]
+    record_cancelled(database, where, _NO_SOCKET, worker="")
+
+
+def reopen_values(database: Database, socket: str) -> None:
+    """Let the values that a removal has left wait again; those of a gather do so when its plug returns."""
+    is_counted = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
+    is_gathered = fn.EXISTS(GatheringRow.select(SQL("1")).where(is_counted))
+    left = _value_ids(socket).where(SQL(IS_LEFT), ~is_gathered)
+    record_reopened(database, [CallRow.id.in_(left)], CallStatus.WAITING)
+
+
+def _value_ids(socket: str) -> Any:
+    return SlotRow.select(SlotRow.call_id).where(SlotRow.socket == socket)
 
 
 def retire(database: Database, *where: Any) -> None:
@@ -115,10 +124,6 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
     }
     sockets = select(database, [SocketRow.name], SocketRow.network == name)
     forget_sockets(database, name, [socket for (socket,) in sockets])
-    counts["outbox"] = delete(database, OutboxRow, _inside(OutboxRow.queue, name))
-    delete(database, HeldCallRow, _inside(HeldCallRow.socket, name))
-    claims = [_inside(CallOwnerRow.queue, name)]
-    counts["claim"] = update(database, CallOwnerRow, claims, queue="", message=None)
     if purge:
         counts |= _purge(database, name)
     counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)
@@ -126,15 +131,20 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 
 
 def _purge(database: Database, network: str) -> dict[str, int]:
+    """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
+    delete(database, SlotRow, _inside(SlotRow.socket, network), SQL(f"NOT {IS_LEFT}"))
+    for table in (GatheringRow, FiringRow):
+        delete(database, table, _inside(table.socket, network))
     calls = CallRow.select(CallRow.id).where(CallRow.network == network)
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
     delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
     delete(database, TaskEntryRow, TaskEntryRow.network == network)
     delete(database, RunTagRow, RunTagRow.network == network)
     events = delete(database, EventRow, EventRow.network == network)
-    # The calls of purged messages have just ended, and whoever waits for them reads these records.
+    # The calls of purged messages end now, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
-    gone = delete(database, CallRow, CallRow.network == network, ~is_purged)
+    is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
+    gone = delete(database, CallRow, CallRow.network == network, ~is_purged, ~is_left)
     return {"call": gone, "result": results, "event": events}
 
 

@@ -15,15 +15,19 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.canvas_tables import CanvasFailureRow
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import count, delete, insert, load, update, within
+from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     CallRow,
     EventRow,
     FiringRow,
+    HeldCallRow,
     JournalRow,
     RetentionRow,
     SampleRow,
+    SlotRow,
     StreamValueRow,
+    TimerRow,
     TrashRow,
 )
 from flowctl.state.networks.journal import expired_changes
@@ -85,14 +89,15 @@ class Retention(Repository):
 
 
 def expired_calls(before: datetime, network: str, retriable: Collection[str]) -> list[Any]:
-    """Return the conditions for the calls that ended earlier, except failures whose retry needs stored state.
+    """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
-    `retriable` are the sockets (`network.processor.socket`) whose failed calls may have dead letters.
+    A failure is kept while its retry needs stored state. `retriable` are the sockets (`network.processor.socket`) whose failed calls may have dead letters.
     All failed calls of such a run are kept, since those of its canvases have a part of that state.
     """
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
+    where += [~_has_needed_value(), ~_begins_open_run()]
     if retriable:
         failed = CallRow.alias("failed")
         gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
@@ -107,6 +112,36 @@ def expired_calls(before: datetime, network: str, retriable: Collection[str]) ->
         )
         where.append((CallRow.status != CallStatus.FAILED) | CallRow.run_id.not_in(runs))
     return [*where, *within(CallRow, network=network)]
+
+
+def _has_needed_value() -> Any:
+    """Return the condition that a call has ended, but its value is still in use.
+
+    At a socket, that is the last value of a `latest` join, or an absence; only the values of a removed plug are
+    cancelled there. Without a socket, the cancelled values are the ones that wait for its return.
+    """
+    has_socket = fn.EXISTS(SocketRow.select(SQL("1")).where(SocketRow.queue == SlotRow.socket))
+    is_cancelled = CallRow.status == CallStatus.CANCELLED
+    is_needed = (has_socket & ~is_cancelled) | (~has_socket & is_cancelled)
+    return fn.EXISTS(SlotRow.select(SQL("1")).where(SlotRow.call_id == CallRow.id, is_needed))
+
+
+def _begins_open_run() -> Any:
+    """Return the condition that a call is the first of a run that goes on: it has the key and keeps the tags.
+
+    The other calls of such a run expire, or a run without an end would fill the database.
+    """
+    other = CallRow.alias("other")
+    # The concatenation keeps the planner from using the index of all calls with a status.
+    is_open = other.status.concat("").not_in([status.value for status in sorted(TERMINAL)])
+    is_held = HeldCallRow.run_id == CallRow.run_id, SQL("run_id <> call_id AND reason <> 'ended'")
+    is_delayed = TimerRow.run_id == CallRow.run_id, SQL("in_trash + 0 = 0")
+    goes_on = (
+        fn.EXISTS(other.select(SQL("1")).where(other.run_id == CallRow.run_id, is_open))
+        | fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
+        | fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
+    )
+    return (CallRow.parent == "") & (CallRow.outputs > 0) & goes_on
 
 
 def event_may_expire() -> Any:

@@ -1,0 +1,91 @@
+"""Values that waited in a join when its socket was removed.
+
+They stay in the join, so that they continue in their order if the socket returns. Until then they count as the
+first messages of the queue of that socket, and users can move or purge them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from peewee import SQL
+
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.gathers import forget_progress
+from flowctl.state.calls.join_values import load_values, take
+from flowctl.state.calls.joins import lock_places
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.rows import count, select
+from flowctl.state.db.tables import SocketRow
+from flowctl.state.db.traffic_tables import SlotRow
+from flowctl.state.networks.removal import IS_LEFT, end_values
+
+_IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
+_COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE {_IS_REMOVED} AND socket = {{0}} AND {IS_LEFT} GROUP BY socket"
+_IS_WAITING = f"(SELECT status FROM call WHERE id = call_id) = '{CallStatus.WAITING}'"
+_WAITING = (
+    f"SELECT socket, COUNT(*) FROM slot WHERE socket = {{0}} AND {_IS_WAITING} GROUP BY socket"
+)
+
+
+class LeftValues(Repository):
+    """The values of removed sockets; the name of a socket is that of its queue."""
+
+    @reading
+    def counts(self, queues: Iterable[str]) -> dict[str, int]:
+        """Return the number of values for each of these queues that has any."""
+        return dict(look_up(self.database, _COUNT, [(queue,) for queue in set(queues)]))
+
+    @reading
+    def count_if_removed(self, sockets: Iterable[str]) -> dict[str, int]:
+        """Return the number of values that the removal of each of these sockets would leave."""
+        return dict(look_up(self.database, _WAITING, [(socket,) for socket in set(sockets)]))
+
+    @reading
+    def ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+        """Return the calls of all values, or of some, oldest first."""
+        if not self.counts([queue]):
+            return []
+        query = SlotRow.select(SlotRow.call_id).where(SlotRow.socket == queue, SQL(IS_LEFT))
+        query = query.order_by(SlotRow.seq)
+        if limit:
+            query = query.limit(limit).offset(offset)
+        return [call_id for (call_id,) in self.database.rows(query)]
+
+    @reading
+    def messages(self, ids: Sequence[str]) -> list[Message]:
+        """Return the messages of these values, oldest first."""
+        return [slot.message for _, slot in load_values(self.database, SlotRow.call_id.in_(ids))]
+
+    @writing
+    def take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
+        """Move values to the outbox for a queue, or delete them if it is None; return their messages."""
+        database = self.database
+        chosen = SlotRow.call_id.in_(ids)
+        lock_places(database, set(select(database, [SlotRow.socket, SlotRow.key], chosen)))
+        values = load_values(database, chosen, SQL(IS_LEFT))
+        delete_values(database, [call_id for call_id, _ in values])
+        moved = [Outgoing(queue=target or slot.socket, message=slot.message) for _, slot in values]
+        if target is not None:
+            put(database, [(outgoing.message.id, outgoing) for outgoing in moved])
+        return moved
+
+    @writing
+    def end_late(self, socket: str) -> None:
+        """End the calls of values that a worker stored after their socket was removed, unless it is back."""
+        if not count(self.database, SocketRow, SocketRow.queue == socket):
+            end_values(self.database, socket)
+
+
+def delete_values(database: Database, ids: Sequence[str]) -> None:
+    """Delete the values of these calls, and the counts of the gathers that have no other values."""
+    places = set(select(database, [SlotRow.socket, SlotRow.key], SlotRow.call_id.in_(ids)))
+    if places:
+        take(database, ids)
+    for socket, key in sorted(places):
+        others = SlotRow.socket == socket, SlotRow.key == key
+        if not select(database, [SlotRow.seq], *others, limit=1):
+            forget_progress(database, socket, key)
