@@ -53,7 +53,7 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     Raises:
         PublishFailed: the broker refused some messages, which stay in the outbox.
     """
-    control.store.traffic.held.release_orphans()
+    _tidy_held_calls(control)
     sweeper = _Sweeper(control, flow_cache)
     sweeper.publish(now - timedelta(seconds=age), waits_for_workers=True)
     if sweeper.has_waited:
@@ -62,6 +62,15 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     if sweeper.refused:
         raise PublishFailed(sweeper.refused)
     return sweeper.published
+
+
+def _tidy_held_calls(control: Control) -> None:
+    """Return the held calls to the outbox that cannot stay at their removed or renamed socket."""
+    held = control.store.traffic.held
+    if sockets := held.missing_sockets():
+        renamed = renamed_queues.present_names(control, sockets)
+        for socket in sockets:
+            held.tidy_missing(socket, is_renamed=socket in renamed)
 
 
 class _Sweeper:

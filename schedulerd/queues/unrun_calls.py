@@ -83,7 +83,9 @@ class UnrunCalls:
         names = expiring | self._find_orphans(model)
         depths = queue_contents.depths(control, sorted(names)) if names else {}
         counts = {
-            name: count for name, depth in depths.items() if (count := depth.ready + depth.delayed)
+            name: count
+            for name, depth in depths.items()
+            if (count := depth.waiting + depth.delayed)
         }
         self._orphans &= {name for name, depth in depths.items() if depth.total}
         self._note_changes(counts)

@@ -292,14 +292,21 @@ def test_removed_and_expired_calls_let_the_others_continue(store: Store) -> None
     assert line.take() == ""
 
 
-def test_the_calls_of_a_removed_socket_return_to_its_queue(store: Store) -> None:
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_the_calls_of_a_missing_socket_stay_held_unless_it_was_renamed(store, is_renamed):
     line = Line(store, limit=ONE)
+    held = store.traffic.held
     line.send("a1 a2")
     line.take(lease="lost")
-    assert store.traffic.held.depths([SOCKET]) == {SOCKET: (1, 1)}
-    assert store.traffic.held.release_orphans() == 2
-    assert store.traffic.outbox.unsent_owners([SOCKET]).keys() == {"a1", "a2"}
-    assert (store.traffic.held.release_orphans(), store.dump()["held_call"]) == (0, [])
+    assert (held.missing_sockets(), held.depths([SOCKET])) == ([SOCKET], {SOCKET: (1, 1)})
+    released = held.tidy_missing(SOCKET, is_renamed=is_renamed)
+    unsent = store.traffic.outbox.unsent_owners([SOCKET]).keys()
+    assert held.tidy_missing(SOCKET, is_renamed=is_renamed) == 0
+    if is_renamed:
+        assert (released, unsent, store.dump()["held_call"]) == (2, {"a1", "a2"}, [])
+    else:
+        assert (released, unsent, held.depths([SOCKET])) == (0, set(), {SOCKET: (2, 0)})
+        assert line.take() == "a1"
 
 
 def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> None:
@@ -369,7 +376,7 @@ def test_places_and_order_follow_new_names_and_a_restore(store: Store, tmp_path:
     line.take()
     store.renaming.processor("shop", "p", "q")
     store.renaming.network("shop", "store", [])
-    assert store.traffic.held.release_orphans() == 0
+    assert store.traffic.held.missing_sockets() == []
     chunks: list[bytes] = []
     store.sent_messages.keep_sent("ana")
     with closing(MessageSpool(line.now)) as spool:

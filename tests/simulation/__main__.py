@@ -12,12 +12,13 @@ import tempfile
 import time
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
+from functools import partial
 from pathlib import Path
 
 from tests.chaos.pairs import PAIRS
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.simulation import daemons, local, report
+from tests.simulation import daemons, histories, operations, report
 from tests.simulation.course import Outcome
 from tests.simulation.grammar import draw
 
@@ -29,6 +30,12 @@ def main() -> int:
     """Run; exit with 1 if a flow breaks a law."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation")
     parser.add_argument("--flows", type=int, default=1000, help="flows to run locally")
+    parser.add_argument(
+        "--histories", type=int, default=0, help="flows to run locally with operations"
+    )
+    parser.add_argument(
+        "--operation", action="append", choices=operations.NAMES, help="draw only these"
+    )
     parser.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed")
     parser.add_argument(
         "--daemons", type=int, default=0, help="flows to run on daemons, half on each back end"
@@ -37,18 +44,22 @@ def main() -> int:
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
     parser.add_argument("--shrink", type=int, default=3, help="failures to shrink for each law")
     options = parser.parse_args()
-    has_failed = options.flows > 0 and _run_locally(options)
+    has_failed = options.flows > 0 and _run_locally("local", options.flows, (), options)
+    if options.histories and (options.keep_going or not has_failed):
+        names = tuple(options.operation or operations.NAMES)
+        has_failed |= _run_locally("histories", options.histories, names, options)
     for name in PAIRS if options.daemons else ():
         if options.keep_going or not has_failed:
             has_failed |= _run_on_daemons(name, options)
     return int(has_failed)
 
 
-def _simulate(seed: int) -> Outcome:
+def _simulate(names: tuple[str, ...], seed: int) -> Outcome:
     signal.signal(signal.SIGPROF, _interrupt)
     signal.setitimer(signal.ITIMER_PROF, _MOST_SECONDS, 1.0)
     try:
-        return local.simulate(draw(seed))
+        flow = draw(seed)
+        return report.simulate(histories.with_operations(flow, names) if names else flow)
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
 
@@ -71,13 +82,16 @@ def _collect(title: str, outcomes: Iterable[Outcome], *, keep_going: bool) -> li
     return found
 
 
-def _run_locally(options: argparse.Namespace) -> bool:
-    seeds = range(options.first, options.first + options.flows)
+def _run_locally(
+    title: str, count: int, names: tuple[str, ...], options: argparse.Namespace
+) -> bool:
+    """Run flows, with operations of these names if there are any; return whether one failed."""
+    seeds = range(options.first, options.first + count)
     processes = multiprocessing.get_context("fork")
     # The modules of finished flows stay in a process, so it is replaced after some hundred.
     with processes.Pool(options.jobs, maxtasksperchild=50) as pool:
-        outcomes = pool.imap(_simulate, seeds, chunksize=10)
-        found = _collect("local", outcomes, keep_going=options.keep_going)
+        outcomes = pool.imap(partial(_simulate, names), seeds, chunksize=10)
+        found = _collect(title, outcomes, keep_going=options.keep_going)
     with processes.Pool(options.jobs) as pool:
         small = pool.map(report.shrunk, report.to_shrink(found, options.shrink), chunksize=1)
     for text in report.groups(small):

@@ -147,6 +147,8 @@ class _Course:
             self.outcome.violations += laws.after_cancellation(self._first, observed)
             return
         try:
+            if self.trial.has_forgotten_failures:
+                raise Unspecified("retention has deleted a failure that an error plug took")
             found = laws.at_rest(self.trial, self._interpreter.retry(), observed)
         except Unspecified as reason:
             self.outcome.unspecified = str(reason)

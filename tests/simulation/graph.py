@@ -99,6 +99,8 @@ class Flow:
     sends: list[Send] = field(default_factory=list)
     ending: str = "retry"
     """What follows the first rest: "retry" after a repair, "cancel" of all runs, or "unstream" and a retry."""
+    operations: list[tuple[int, str]] = field(default_factory=list)
+    """Names in `operations.NAMES`, each after so many calls or waits."""
 
     def leaving(self, name: str, *outcomes: str) -> list[Plug]:
         """Return the plugs from a socket, all or those for some outcomes."""

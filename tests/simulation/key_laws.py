@@ -95,7 +95,11 @@ class KeyLaws:
                 yield Violation("number of attempts", f"{node.name}: {len(own)} of {most}")
             if any(b.start - a.end < self._seconds["backoff"] * 0.99 for a, b in pairwise(own)):
                 yield Violation("retry before its backoff", node.name)
-        for attempt in attempts if "tags" in node.keys else ():
+        if "tags" in node.keys and not self._trial.has_forgotten_records:
+            yield from self._tags(node, attempts)
+
+    def _tags(self, node: Node, attempts: list[Attempt]) -> Iterator[Violation]:
+        for attempt in attempts:
             tag = f"{node.name}={attempt.part}"
             if attempt.part and tag not in self._observed.tags[attempt.run]:
                 yield Violation("missing tag", tag)

@@ -25,9 +25,10 @@ def at_rest(trial: Trial, expected: Expected, observed: Observed) -> Iterator[Vi
     yield from _failures(trial, expected, observed)
     yield from _ledger(expected, observed)
     yield from _list_order(expected, observed)
-    yield from _recorded_failures(trial, expected, observed)
     yield from _waiting(expected, observed)
-    yield from _partial(trial, expected, observed)
+    if not trial.has_forgotten_records:
+        yield from _recorded_failures(trial, expected, observed)
+        yield from _partial(trial, expected, observed)
 
 
 def after_cancellation(before: Observed, observed: Observed) -> Iterator[Violation]:

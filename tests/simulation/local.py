@@ -41,12 +41,12 @@ _MOST_CALLS = 5000
 
 def simulate(flow: Flow) -> Outcome:
     """Run a flow; one in which values share a position of a list runs in a second order, too."""
-    outcome = _run(flow, flow.seed)
+    outcome = run_once(flow, flow.seed)
     can_differ = flow.scheduled or any("queue" in plug.keys for plug in flow.plugs)
     has_merges = any(len(flow.entering(n.name)) > len(n.parameters) for n in flow.nodes.values())
     is_comparable = outcome.lists and has_merges and not can_differ and not outcome.violations
     if is_comparable and not any("debounce" in node.keys for node in flow.nodes.values()):
-        other = _run(flow, flow.seed + 1)
+        other = run_once(flow, flow.seed + 1)
         outcome.violations = other.violations
         if not other.violations and other.lists != outcome.lists:
             lists = sorted(set(outcome.lists) ^ set(other.lists))
@@ -62,8 +62,8 @@ def refusal(flow: Flow) -> str:
         return runtime.apply(flow)
 
 
-def _run(flow: Flow, order: int) -> Outcome:
-    with _local_runtime(order) as runtime:
+def run_once(flow: Flow, order: int, kind: type[LocalRuntime] | None = None) -> Outcome:
+    with _local_runtime(order, kind) as runtime:
         try:
             if reason := runtime.apply(flow):
                 false = list(refusals.violations(flow, reason))
@@ -76,7 +76,7 @@ def _run(flow: Flow, order: int) -> Outcome:
 
 
 @contextmanager
-def _local_runtime(seed: int) -> Iterator[_LocalRuntime]:
+def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterator[LocalRuntime]:
     with ExitStack() as stack:
         parent = _MEMORY if _MEMORY.is_dir() else None
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
@@ -85,15 +85,15 @@ def _local_runtime(seed: int) -> Iterator[_LocalRuntime]:
         order = LocalRunOrder(network="", begin=(), calls=_MOST_CALLS)
         shared = SharedFlow(settings, order, follows_system=False, seed=seed)
         stack.callback(shared.close)
-        runtime = _LocalRuntime(shared, Layout(folder, SIMULATED))
-        surroundings = functions.Surroundings(runtime.now, lambda: None, runtime.stall)
+        runtime = (kind or LocalRuntime)(shared, Layout(folder, SIMULATED))
+        surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)
         yield runtime
 
 
-class _LocalRuntime:
+class LocalRuntime:
     is_local = True
 
     def __init__(self, shared: SharedFlow, layout: Layout) -> None:
@@ -119,6 +119,13 @@ class _LocalRuntime:
     def now(self) -> float:
         return self._shared.clock.now().timestamp()
 
+    def work(self) -> None:
+        """Take no time in a function."""
+
+    def interrupt(self, _trial: Trial) -> bool:
+        """Do what is due between two steps; return whether workers may have something to do now."""
+        return False
+
     def stall(self) -> None:
         """Pause all workers, once, for longer than messages live."""
         if not self._has_stalled:
@@ -140,11 +147,15 @@ class _LocalRuntime:
 
     def _advance(self, trial: Trial, end: float) -> None:
         """Move the clock from one due time to the next, so that the trial can act between them."""
-        shared, queue = self._shared, self._shared.queue
+        shared = self._shared
         has_lengths = any("max_length" in p.keys.get("queue", {}) for p in trial.flow.plugs)
         until = shared.clock.skipped
         for _ in range(_MOST_STEPS):
             shared.run(until)
+            if self.interrupt(trial):
+                until = shared.clock.skipped
+                continue
+            queue = shared.queue
             if queue.is_paused:
                 shared.run(shared.clock.skipped + SIMULATED["life"] + 1)
                 queue.is_paused = False

@@ -6,22 +6,30 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
-from tests.simulation import local
+from tests.simulation import histories, local
 from tests.simulation.course import Outcome
+from tests.simulation.graph import Flow
 from tests.simulation.shrinking import describe, shape, shrink
 
 
+def simulate(flow: Flow) -> Outcome:
+    return histories.simulate(flow) if flow.operations else local.simulate(flow)
+
+
 def shrunk(outcome: Outcome) -> Outcome:
-    return shrink(outcome, local.simulate)
+    return shrink(outcome, simulate)
 
 
 def failure_text(outcome: Outcome, *, is_local: bool = True) -> str:
     """Return the laws that a flow breaks, its recipe, and the command that repeats it."""
     count = "--flows 1" if is_local else "--flows 0 --daemons 2"
+    if outcome.flow.operations:
+        count = "--flows 0 --histories 1"
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
             describe(outcome.flow),
+            *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
             f"To repeat: python -m tests.simulation --first {outcome.flow.seed} {count}",
         ]
     )

@@ -48,6 +48,8 @@ def shrink(outcome: Outcome, simulate: Callable[[Flow], Outcome]) -> Outcome:
 
 def _edits(flow: Flow) -> Iterator[Edit]:
     """Yield edits, those that remove most first."""
+    for index in reversed(range(len(flow.operations))):
+        yield lambda own, index=index: own.operations.pop(index)
     for name in flow.nodes:
         yield partial(_remove_from, name)
     for index in reversed(range(len(flow.sends))):

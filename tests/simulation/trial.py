@@ -66,6 +66,8 @@ class Trial:
         self.most_held: Counter[str] = Counter()
         """The most calls that were seen to wait for the limit of each socket."""
         self.is_repaired = False
+        self.has_forgotten_records = False
+        self.has_forgotten_failures = False
         self._control = control
 
     def _address(self, name: str) -> str:

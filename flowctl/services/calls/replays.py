@@ -44,7 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queues, timers
+from flowctl.services.queues import queue_contents, queues
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -537,7 +537,7 @@ def _send(control: Control, socket: Socket, message: Message, queue: str = "") -
     except PublishFailed as error:
         if not error.is_full:
             raise
-        timers.wait_for_room(control, outgoing)
+        queue_contents.wait_for_room(control, outgoing)
 
 
 def note(control: Control, action: str, notes: Iterable[tuple[Call, str]]) -> None:

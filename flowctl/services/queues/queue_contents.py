@@ -6,16 +6,21 @@ Calls end when their messages are deleted, and are reopened when these return fr
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+
+from msgspec import structs
 
 from flowctl.broker.base import Depth
 from flowctl.errors import NotFound, PublishFailed
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import DEAD, is_trash
 from flowctl.services.control import Control
 from flowctl.services.queues import places, unrun_calls
 from flowctl.services.queues.places import BrokerMessages, DelayedMessages, Place
+
+FULL_PAUSE = 0.5
+"""Seconds between attempts at a full queue."""
 
 
 def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
@@ -88,19 +93,44 @@ def move(
 
     Raises:
         NotFound: one of the queues does not exist.
-        PublishFailed: the target is full; only some messages were moved.
+        PublishFailed: the target is full, and only some messages were moved. Those from the trash wait for room.
     """
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
     # First, so that no worker receives a message whose call counts as ended.
     pages = [peek(control, source, limit=limit)] if limit else browse(control, source)
-    control.store.traffic.retries.restore(ids or [message.id for page in pages for message in page])
+    returning = ids or [message.id for page in pages for message in page]
+    control.store.traffic.retries.restore(returning)
     try:
         return _move(control, source, target, ids, limit)
-    except (NotFound, PublishFailed):
-        if is_trash(source):
+    except (NotFound, PublishFailed) as error:
+        if not is_trash(source):
+            raise
+        if isinstance(error, NotFound) or not error.is_full:
             end_trashed(control, source)
-        raise
+            raise
+    move_when_room(control, source, target, returning)
+    return len(returning)
+
+
+def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
+    """Store messages that a full queue has refused as timers, which fire until it accepts them."""
+    control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
+
+
+def move_when_room(control: Control, source: str, target: str, ids: Collection[str]) -> None:
+    """Move messages to a queue that is full; see `wait_for_room`."""
+    named = set(ids)
+    refused = [
+        Outgoing(queue=target, message=message).as_repeat()
+        for page in control.broker.browse(source)
+        for message in page
+        if message.id in named
+    ]
+    wait_for_room(control, refused)
+    for outgoing in refused:
+        control.broker.remove(source, outgoing.message.id)
+    control.store.timers.move(source, target, ids=sorted(named))
 
 
 def _is_return(control: Control, source: str, target: str) -> bool:

@@ -6,7 +6,7 @@ for all interfaces, workers and the scheduler.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -21,7 +21,7 @@ from flowctl.errors import (
     QueueMismatch,
     Refused,
 )
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
@@ -35,7 +35,6 @@ from flowctl.services.queues import orphaned_queues, queue_contents, trash
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.orphaned_queues import LEFT
-from flowctl.services.queues.timers import wait_for_room
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
@@ -381,18 +380,11 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
         except PublishFailed as error:
             if not error.is_full:
                 raise
-            _delay_letters(control, dead, target, set(left))
+            queue_contents.move_when_room(control, dead, target, left)
             return len(ids)
         if count >= len(ids) or not left:
             break
     return count
-
-
-def _delay_letters(control: Control, dead: str, target: str, ids: Set[str]) -> None:
-    left = [letter for letter in all_messages(control, dead) if letter.id in ids]
-    wait_for_room(control, [Outgoing(queue=target, message=letter).as_repeat() for letter in left])
-    for letter in left:
-        control.broker.remove(dead, letter.id)
 
 
 def network_of(queue: str) -> str:

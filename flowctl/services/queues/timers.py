@@ -13,23 +13,17 @@ from msgspec import structs
 
 from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
-from flowctl.model.calls.messages import Outgoing, Timer
+from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents
+from flowctl.services.queues.queue_contents import FULL_PAUSE
 
 BATCH = 500
 """Timers that fire in one transaction."""
 PUBLISH_TIMEOUT = 4.0
 """Seconds to wait for the broker; after five, the scheduler sends the messages from the outbox."""
-FULL_PAUSE = 0.5
-"""Seconds between attempts at a full queue."""
 RECHECK = 600.0
 """Seconds after which all cancellations are applied again: a call may fail just as it is cancelled."""
-
-
-def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
-    """Store messages that a full queue has refused as timers, which fire until it accepts them."""
-    control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
 class Dispatcher:

@@ -47,6 +47,11 @@ IS_LAST = (
     " ORDER BY next.socket, next.priority, next.seq LIMIT 1) IS NULL"
 )
 """No call waits in the partition. With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
+_STALE = (
+    "SELECT seq FROM held_call WHERE socket = {0} AND reason IN ('running', 'ended')"
+    f" AND (reason = 'running' OR next_start <= {{1}} AND {IS_LAST}) LIMIT 1"
+)
+_SHARES_LIMIT = SQL("reason <> 'ended' AND limit_name <> '' AND limit_name <> socket")
 _BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
 """The table grows and shrinks a thousandfold within seconds, so the statistics of Postgres are mostly wrong."""
 _MOST_RELEASED = 2000
@@ -99,15 +104,9 @@ class HeldCalls(Repository):
         rows = look_up(self.database, _DEPTH, [(queue,) for queue in set(queues)])
         return {queue: (total - taken, taken) for queue, total, taken in rows if total}
 
-    def release_orphans(self) -> int:
-        """Release some calls of sockets that were removed or renamed; return their number.
-
-        They are then treated like the messages in the queues of such sockets.
-        """
-        return sum(map(self._release_all, self._removed_sockets()))
-
     @reading
-    def _removed_sockets(self) -> list[str]:
+    def missing_sockets(self) -> list[str]:
+        """Return the sockets that have rows, but were removed or renamed."""
         row, names = HeldCallRow, [""]
         while found := select(
             self.database, [row.socket], row.socket > names[-1], order=[row.socket], limit=1
@@ -119,16 +118,43 @@ class HeldCalls(Repository):
             if not count(self.database, SocketRow, SocketRow.queue == name)
         ]
 
+    def tidy_missing(self, socket: str, *, is_renamed: bool) -> int:
+        """Free what the rows of a missing socket occupy; return the number of calls that go back to their queues.
+
+        The calls of a removed socket stay held, so that they keep their order if it returns, unless they have
+        places in a limit that other sockets share.
+        """
+        must_leave = is_renamed or self._shares_limit(socket)
+        if must_leave or self._has_stale_rows(socket):
+            return self._tidy(socket, must_leave)
+        return 0
+
+    @reading
+    def _shares_limit(self, socket: str) -> bool:
+        own = HeldCallRow.socket == socket
+        return bool(select(self.database, [HeldCallRow.seq], own, _SHARES_LIMIT, limit=1))
+
+    @reading
+    def _has_stale_rows(self, socket: str) -> bool:
+        """Return whether a worker has taken a call, or a row is the last of its partition and no longer needed."""
+        now = micros(self.database.clock.now())
+        return bool(look_up(self.database, _STALE, [(socket, now)]))
+
     @writing
-    def _release_all(self, socket: str) -> int:
+    def _tidy(self, socket: str, must_leave: bool) -> int:
         database, row = self.database, HeldCallRow
         lock_held(database, [socket])
         own, is_lost = row.socket == socket, row.lease.not_in(leased_ids(database))
         update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
-        ids = select(database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED)
-        released = release_held(database, [id_ for (id_,) in ids])
-        # The others pass their places to the calls of sockets that share the limit.
-        delete(database, row, own, row.reason == ENDED, SQL(IS_LAST))
+        released = []
+        if must_leave:
+            first = select(
+                database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED
+            )
+            released = release_held(database, [id_ for (id_,) in first])
+        # The others pass their places to the calls of sockets that share the limit, or remember a rate.
+        is_spent = row.reason == ENDED, row.next_start <= micros(database.clock.now())
+        delete(database, row, own, *is_spent, SQL(IS_LAST))
         return len(released)
 
 
@@ -140,6 +166,8 @@ def _selection(query: HeldQuery) -> list[Any]:
     where += [] if query.partition is None else [row.partition == query.partition]
     where += [] if query.ids is None else [row.call_id.in_(sorted(query.ids))]
     where += [row.due_at <= query.due_before] if query.due_before else []
+    if query.reason is HoldReason.APPROVAL:  # nobody can decide at a removed socket
+        where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
     if query.run_id:
         later = (row.run_id == query.run_id) & SQL("run_id <> call_id")
         where.append(later | (row.call_id == query.run_id) & IS_OPEN)

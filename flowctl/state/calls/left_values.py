@@ -21,7 +21,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import count, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import SlotRow
-from flowctl.state.networks.removal import IS_LEFT, end_values
+from flowctl.state.networks.removal import IS_LEFT, end_waits
 
 _IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
 _COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE {_IS_REMOVED} AND socket = {{0}} AND {IS_LEFT} GROUP BY socket"
@@ -77,7 +77,7 @@ class LeftValues(Repository):
     def end_late(self, socket: str) -> None:
         """End the calls of values that a worker stored after their socket was removed, unless it is back."""
         if not count(self.database, SocketRow, SocketRow.queue == socket):
-            end_values(self.database, socket)
+            end_waits(self.database, socket)
 
 
 def delete_values(database: Database, ids: Sequence[str]) -> None:

@@ -44,7 +44,7 @@ from flowctl.state.db.traffic_tables import JournalRow
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
-from flowctl.state.networks.removal import forget_sockets, reopen_values, retire
+from flowctl.state.networks.removal import forget_sockets, reopen_waits, retire
 
 _PAST = {"add": "added", "update": "updated", "remove": "removed"}
 _SCALING = frozenset({"cpus", "scale", "enabled"})
@@ -232,7 +232,7 @@ def _socket(database: Database, network: str, change: Change) -> None:
         values["timed_at"] = database.clock.now()
     _write(database, SocketRow, network, change, values)
     if change.action == "add":
-        reopen_values(database, queue)
+        reopen_waits(database, queue)
 
 
 def _plug(database: Database, network: str, change: Change) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from peewee import SQL, fn
 
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
 from flowctl.state.db.database import Database
@@ -34,6 +35,7 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     FiringRow,
     GatheringRow,
+    HeldCallRow,
     ResultRow,
     RunTagRow,
     SlotRow,
@@ -64,22 +66,29 @@ def forget_sockets(database: Database, network: str, names: Iterable[str]) -> No
     """End the calls whose values wait at these sockets, and delete their due times."""
     for name in names:
         socket = f"{network}.{name}"
-        end_values(database, socket)
+        end_waits(database, socket)
         delete(database, FireRow, FireRow.socket == socket)
 
 
-def end_values(database: Database, socket: str) -> None:
-    """End the calls whose values wait at a removed socket, like those of the messages in its queue."""
-    where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(_value_ids(socket))]
-    record_cancelled(database, where, _NO_SOCKET, worker="")
+def end_waits(database: Database, socket: str) -> None:
+    """End the calls that wait in the join or approval of a removed socket, like those in its queue."""
+    for ids in (_value_ids(socket), _approval_ids(socket)):
+        where = [CallRow.status == CallStatus.WAITING, CallRow.id.in_(ids)]
+        record_cancelled(database, where, _NO_SOCKET, worker="")
 
 
-def reopen_values(database: Database, socket: str) -> None:
-    """Let the values that a removal has left wait again; those of a gather do so when its plug returns."""
+def reopen_waits(database: Database, socket: str) -> None:
+    """Let the calls wait again that `end_waits` has ended; the values of a gather do so when its plug returns."""
     is_counted = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     is_gathered = fn.EXISTS(GatheringRow.select(SQL("1")).where(is_counted))
     left = _value_ids(socket).where(SQL(IS_LEFT), ~is_gathered)
-    record_reopened(database, [CallRow.id.in_(left)], CallStatus.WAITING)
+    for ids in (left, _approval_ids(socket)):
+        record_reopened(database, [CallRow.id.in_(ids)], CallStatus.WAITING)
+
+
+def _approval_ids(socket: str) -> Any:
+    row = HeldCallRow
+    return row.select(row.call_id).where(row.socket == socket, row.reason == HoldReason.APPROVAL)
 
 
 def _value_ids(socket: str) -> Any:

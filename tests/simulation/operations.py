@@ -1,0 +1,157 @@
+"""What operators do at a drawn moment of a flow. None of it may change what the flow computes."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from random import Random
+from typing import Protocol
+
+from flowctl.errors import RecipeError, Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
+from flowctl.model.cluster.retention import Age
+from flowctl.model.networks.flow import OnFailure
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import CallStatus, Desired
+from flowctl.services import deletions
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.maintenance import backups
+from flowctl.services.networks import renaming, undo
+from flowctl.services.queues import queues
+from flowctl.services.records import retention
+from tests.simulation.graph import HOME
+
+_ALL = 1_000_000
+
+
+class Stage(Protocol):
+    """The local run in which operations take place, while no call runs."""
+
+    control: Control
+
+    def run_scheduler(self) -> None:
+        """Do what the scheduler does within seconds after an operation; no simulated time passes."""
+
+    def restart_workers(self) -> None:
+        """Replace all workers."""
+
+    def work_a_little(self) -> None:
+        """Run a few calls."""
+
+
+class Operations:
+    """Each public method without parameters is an operation."""
+
+    def __init__(self, stage: Stage, random: Random) -> None:
+        self._stage = stage
+        self._random = random
+        self.has_forgotten_records = False
+        self.has_forgotten_failures = False
+        """Whether a failure has neither a record nor a dead letter any more, so that it cannot be retried."""
+
+    def _user(self) -> Control:
+        """Return the `Control` of a new command."""
+        return self._stage.control.for_user("cli", "flowctl")
+
+    def _processor(self) -> str:
+        spec = self._stage.control.store.flows.spec(HOME)
+        return self._random.choice(sorted(processor.name for processor in spec.processors))
+
+    def _undo(self) -> None:
+        self._stage.run_scheduler()
+        undo.undo(self._user())
+        self._stage.run_scheduler()
+
+    def gc(self) -> None:
+        """Delete all records that retention could delete if the flow had paused for weeks."""
+        control = self._stage.control
+        failed = CallFilter(status=(CallStatus.FAILED,), limit=_ALL)
+        before = {call.id for call in control.store.traffic.calls.page(failed)[0]}
+        retention.collect(
+            control, [Age(kind=kind, seconds=0) for kind in ("calls", "events", "samples")]
+        )
+        self.has_forgotten_records = True
+        kept = {call.id for call in control.store.traffic.calls.page(failed)[0]}
+        dead = [name for name in self._filled_queues(control) if name.endswith(DEAD)]
+        letters = {letter.id for name in dead for letter in queues.all_messages(control, name)}
+        self.has_forgotten_failures |= bool(before - kept - letters)
+
+    def pause(self) -> None:
+        """Pause a processor, and resume it."""
+        address = f"{HOME}/{self._processor()}"
+        for desired in (Desired.PAUSED, Desired.RUNNING):
+            processors.request(self._user(), address, desired)
+            self._stage.run_scheduler()
+
+    def backup(self) -> None:
+        """Replace everything by its backup."""
+        file = io.BytesIO()
+        backups.write(self._user(), file.write, _ignore)
+        file.seek(0)
+        backups.restore(self._user(), file, "backup", replace=True, report=_ignore)
+        self._stage.restart_workers()
+
+    def rename_processor(self) -> None:
+        """Work under another name for a while."""
+        address = f"{HOME}/{self._processor()}"
+        self._work_renamed(lambda: renaming.rename_processor(self._user(), address, "renamed"))
+
+    def rename_network(self) -> None:
+        """Work under another name for a while."""
+        self._work_renamed(lambda: renaming.rename_network(self._user(), HOME, "renamed"))
+
+    def _work_renamed(self, rename: Callable[[], object]) -> None:
+        rename()
+        self._stage.run_scheduler()
+        self._stage.restart_workers()
+        self._stage.work_a_little()
+        self._undo()
+        self._stage.restart_workers()
+
+    def delete_processor(self) -> None:
+        """Delete a processor with --force, and undo that."""
+        self._delete("processor", f"{HOME}/{self._processor()}")
+
+    def delete_network(self) -> None:
+        """Delete the network with --force, and undo that."""
+        self._delete("network", HOME)
+
+    def _delete(self, kind: str, name: str) -> None:
+        with suppress(Refused, RecipeError):  # a canvas, a gather or another network needs it
+            list(deletions.prepare(self._user(), kind, name, force=True).carry_out())
+            self._undo()
+            self._stage.restart_workers()
+
+    def purge(self) -> None:
+        """Purge a queue, and undo that."""
+        control = self._user()
+        if names := [name for name in self._filled_queues(control) if self._waits_for_undo(name)]:
+            queues.purge(control, self._random.choice(names))
+            self._undo()
+
+    def _waits_for_undo(self, queue: str) -> bool:
+        """Return whether nothing follows from a purge, which is a failure, before its undo retries it.
+
+        Otherwise a gather omits the value or fails, a canvas fails, or an approval asks again.
+        """
+        control = self._stage.control
+        if control.store.traffic.held.calls(HeldQuery(queue=queue, reason=HoldReason.APPROVAL)):
+            return False
+        gathers = [plug.spec for plug in control.store.flows.plugs() if plug.spec.gather]
+        all_wait = all(spec.on_failure is OnFailure.WAIT for spec in gathers)
+        messages = queues.all_messages(control, queue)
+        return not any(item.canvas or (item.gathers and not all_wait) for item in messages)
+
+    @staticmethod
+    def _filled_queues(control: Control) -> Iterator[str]:
+        yield from queues.count_waiting(control, queues.model_queue_names(control))
+
+
+NAMES = tuple(name for name in vars(Operations) if not name.startswith("_"))
+
+
+def _ignore(_text: str) -> None:
+    pass
