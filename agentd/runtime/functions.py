@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from . import origins
 from .failures import explain
 from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
@@ -94,6 +95,8 @@ class Python:
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call, and undo what it did to the state of the process."""
         has_failed, self.sends.running = True, call
+        origin = origins.Origin(call["id"])
+        token = origins.of_context.set(origin)
         try:
             if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
                 with monitored(call):
@@ -104,6 +107,8 @@ class Python:
             return outcome
         finally:
             self.sends.running = None
+            origin.has_ended = True
+            origins.of_context.reset(token)
             if self._loop is not None and not self._loop.end_call(has_failed=has_failed):
                 self._loop, self.is_spent = None, True
             if self._state is not None:

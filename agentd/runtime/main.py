@@ -10,7 +10,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any
 
-from . import monitoring
+from . import monitoring, origins
 from .authoring import provide_flowctl
 from .console import Console
 from .failures import failure_of
@@ -119,6 +119,7 @@ def serve(wire: Wire) -> int:
 
         ManyCalls(wire, console, source, frame[1]["calls"]).serve()
     else:
+        origins.follow_threads()
         _run_calls(wire, console, source)
     wire.keep_open()
     source.stop()

@@ -8,6 +8,7 @@ from typing import Any, NoReturn
 
 from flowctl.portable import sending
 
+from .origins import may_act_for_running_call
 from .running_call import own_call
 from .values import write_json
 
@@ -60,9 +61,13 @@ class Sends(sending.Dispatcher):
         self._pid, self._lock = os.getpid(), threading.Lock()
 
     def own_call(self) -> dict[str, Any] | None:
-        """Return the head of the call that this code belongs to; None in a child process."""
-        call = own.head if (own := own_call()) else self.running
-        return call if os.getpid() == self._pid else None
+        """Return the head of the call that this code belongs to; None in a child process, or after its end."""
+        if os.getpid() != self._pid:
+            return None
+        if own := own_call():
+            return own.head
+        call = self.running  # first: the next call may begin at any moment
+        return call if call is not None and may_act_for_running_call() else None
 
     def send(self, request: sending.Request) -> SentCall:
         """Add a message to the outcome of the running call."""

@@ -88,7 +88,8 @@ def refuse_outside_call(request: Request) -> NoReturn:
     """Raise the error for a send while no call runs in this process."""
     raise RuntimeError(
         f"{request.task.name}() was sent outside of a call: while a module is imported, in a hook of the "
-        "executor, or in a child process; send from a task, or from a thread that it joins"
+        "executor, in a child process, or in a thread that has outlived its call; send from a task, or from "
+        "a thread that it joins"
     )
 
 

@@ -17,6 +17,7 @@ from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import OTHER_TASKS
 
+from ..origins import may_act_for_running_call
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
@@ -80,7 +81,9 @@ class Application:
         Raises:
             RuntimeError: there is none.
         """
-        run = _current.get() or self._only
+        run, only = _current.get(), self._only
+        if run is None and only is not None and may_act_for_running_call():
+            run = only
         if run is None or run.has_ended or os.getpid() != self._pid:
             raise RuntimeError(
                 f"cannot {purpose} outside of a task: while a module is imported, in a worker signal, "

@@ -133,6 +133,75 @@ def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
     assert done.head["sends"] == [["tasks.other", "k", 60, '{"text":"a"}', "", 0]]
 
 
+LEFTOVERS = """
+import queue, threading
+from concurrent.futures import ThreadPoolExecutor
+pool, go, answers = ThreadPoolExecutor(1), threading.Event(), queue.Queue()
+
+def late():
+    go.wait()
+    try:
+        answers.put(other.send("late").id)
+    except RuntimeError as error:
+        answers.put(error)
+
+async def late_task():
+    await asyncio.to_thread(go.wait)
+    late()
+
+@app.task
+async def leave() -> None:
+    app.kept = asyncio.create_task(late_task())
+
+@app.task
+async def resume() -> None:
+    go.set()
+    await app.kept
+"""
+RESUME = "go.set(); print(answers.get())"
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "threading.Thread(target=late).start()",
+        "threading.Timer(0, late).start()",
+        "pool.submit(late)",
+        "threading.Thread(target=lambda: (go.wait(), pool.submit(late))).start()",
+    ],
+)
+def test_a_thread_that_outlives_its_call_cannot_send_in_the_next(load: Any, start: str) -> None:
+    bench = load(HEAD + SENDS + LEFTOVERS, "run", place=PLACE)
+    bench.call("run", start)
+    frames = bench.call("run", RESUME)
+    assert "a thread that has outlived its call" in printed_text(frames)
+    assert (frames[-1].kind, frames[-1].head.get("sends")) == (Kind.DONE, None)
+
+
+def test_a_pool_sends_for_each_call_that_uses_it(load: Any) -> None:
+    bench = load(HEAD + SENDS + LEFTOVERS, "run", place=PLACE)
+    for _ in range(2):
+        (done,) = bench.call("run", "pool.submit(other.send, text='a').result()")
+        assert len(done.head["sends"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        (("run", "threading.Thread(target=late, daemon=True).start()"), ("run", RESUME)),
+        (("leave",), ("resume",)),
+    ],
+)
+def test_what_may_serve_later_calls_sends_with_a_warning(
+    load: Any, first: tuple[str, ...], second: tuple[str, ...]
+) -> None:
+    bench = load(HEAD + SENDS + LEFTOVERS, "run", "leave", "resume", place=PLACE)
+    bench.call(*first)
+    frames = bench.call(*second)
+    assert "left behind sends as part of this call" in printed_text(frames, "warning")
+    assert len(frames[-1].head["sends"]) == 1
+
+
 def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:
     place = {"network": "mall", "processor": "a-b-tasks", "home": "street", "prefix": "a-"}
     (done,) = load(HEAD + SENDS, "run", place=place).call("run", "other.send()")

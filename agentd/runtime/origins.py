@@ -1,0 +1,99 @@
+"""The call that started a thread, a job of a pool or an asyncio task, where one call runs at a time.
+
+Any thread may send for the running call. Without its origin, what an earlier call has left behind would send
+as part of another run, and depend on the success of another call.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, NamedTuple
+
+_ATTRIBUTE = "_flowctl_origin"
+
+
+class Origin:
+    """One attempt of a call."""
+
+    has_ended = False
+    is_reported = False
+
+    def __init__(self, call_id: str) -> None:
+        self.call_id = call_id
+
+
+class _Work(NamedTuple):
+    """What a thread does at present."""
+
+    origin: Origin | None
+    """None if it began outside of all calls, as in `on_start`."""
+    may_serve: bool
+    """Whether it may work for later calls, like a consumer that the first call has started."""
+
+
+of_context: ContextVar[Origin | None] = ContextVar("flowctl_origin", default=None)
+"""Set while a call runs; asyncio tasks keep it."""
+
+
+def _present_work() -> _Work:
+    origin = of_context.get()
+    if origin is None or origin.has_ended:
+        work: _Work | None = getattr(threading.current_thread(), _ATTRIBUTE, None)
+        if work is not None:
+            return work
+    return _Work(origin, may_serve=True)
+
+
+def _new_work(*, is_daemon: bool) -> _Work:
+    """Return the work that the present code starts; what a leftover starts is treated like it."""
+    work = _present_work()
+    if work.origin is not None and work.origin.has_ended:
+        return work
+    return _Work(work.origin, may_serve=is_daemon)
+
+
+def follow_threads() -> None:
+    """Note the origin of all threads and jobs from now on; Python records neither."""
+    start, submit = threading.Thread.start, ThreadPoolExecutor.submit
+
+    @wraps(start)
+    def start_with_origin(thread: threading.Thread) -> None:
+        setattr(thread, _ATTRIBUTE, _new_work(is_daemon=thread.daemon))
+        start(thread)
+
+    def submit_with_origin(
+        pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any
+    ) -> Any:
+        if type(pool).__module__ == "concurrent.futures.interpreter":  # it pickles its jobs
+            return submit(pool, function, *args, **kwargs)
+        work = _new_work(is_daemon=False)
+
+        def job() -> Any:
+            # It is not reset: the callbacks of the job run afterwards.
+            setattr(threading.current_thread(), _ATTRIBUTE, work)
+            return function(*args, **kwargs)
+
+        return submit(pool, job)
+
+    threading.Thread.start = start_with_origin  # type: ignore[method-assign,assignment]
+    ThreadPoolExecutor.submit = submit_with_origin  # type: ignore[method-assign,assignment]
+
+
+def may_act_for_running_call() -> bool:
+    """Return False in a thread or job that has outlived its call; warn if the code may serve later calls."""
+    origin, may_serve = _present_work()
+    if origin is None or not origin.has_ended:
+        return True
+    if may_serve and not origin.is_reported:
+        origin.is_reported = True
+        logging.getLogger("flowctl").warning(
+            "a daemon thread or asyncio task that call %s left behind sends as part of this call, and only "
+            "if this one succeeds; wait for it in its own call, or start it in `on_start` if it serves all calls",
+            origin.call_id,
+        )
+    return may_serve
