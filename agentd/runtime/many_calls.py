@@ -116,7 +116,14 @@ class ManyCalls:
         except BaseException as error:
             outcome = failure_of(error)
             self._events.cancel_leftovers(call.task)
-        self._end(call, outcome)
+        self._end_after_threads(call, outcome)
+
+    def _end_after_threads(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
+        running = [job for job in call.abandoned if not job.done()]
+        if running and call.waits_for_threads:
+            running[0].add_done_callback(lambda _job: self._end_after_threads(call, outcome))
+        else:
+            self._end(call, outcome)
 
     def _run_in_thread(self, call: RunningCall) -> None:
         outcome: Any
@@ -166,6 +173,7 @@ class ManyCalls:
         except Exception as error:
             send_outcome(self._wire, call.head, failure_of(error), duration)
         call.task, call.body = None, b""  # background tasks keep its context
+        call.abandoned = ()
 
     def _interrupt(self, head: dict[str, Any]) -> None:
         """Report where a call is; cancel its coroutine, or raise an exception in its thread."""
@@ -173,6 +181,7 @@ class ManyCalls:
         if call is None:
             return
         self._grace_ends = call.grace_ends = time.monotonic() + GRACE
+        call.waits_for_threads = head.get("waits_for_threads", False)
         with self._lock:
             call.error = timeout_error() if head["is_timeout"] else CallCancelled()
             if task := call.task:
@@ -192,6 +201,8 @@ class ManyCalls:
 
     def _abandon(self, job: Future[Any]) -> None:
         """Request a new executor if a thread for which nothing waits does not end: it fills the pool."""
+        if call := own_call():
+            call.abandoned = (*(other for other in call.abandoned if not other.done()), job)
 
         def check() -> None:
             if not job.done():

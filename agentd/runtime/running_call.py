@@ -19,6 +19,10 @@ class RunningCall:
     grace_ends = float("inf")
     """When it must have ended after that request, in monotonic seconds."""
     has_ended = False
+    waits_for_threads = False
+    """Whether it must not end after that request while one of its `abandoned` jobs runs."""
+    abandoned: tuple[Any, ...] = ()
+    """The futures of its threads of `asyncio.to_thread` for which nothing waits any more."""
 
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
         self.head, self.body, self.capture = head, body, capture

@@ -3,8 +3,8 @@
 Every frame names its call. A timeout or a cancellation ends only that call. If the call does not end, its
 outcome is reported without it, and the executor retires. If the executor does not even answer, it is killed,
 and its other calls run again.
-The outcome of a call under the `concurrency` of a limit would free its place, so it waits for the end of the
-function or of the process.
+An outcome that frees a place under the `concurrency` of a limit, or that starts the function again, waits for the
+end of the function or of the process.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ from math import ceil, inf
 from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
 from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from flowctl.clock import Clock
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Failure, Message
 
 log = logging.getLogger(__name__)
 
@@ -52,6 +53,8 @@ class ConcurrentExecutor:
         self._overdue: dict[str, ActiveCall] = {}
         """Streams that have left this order, because the time that they wait does not count."""
         self._interruptions: dict[str, Interruption] = {}
+        self._exclusive: set[str] = set()
+        """The interrupted calls whose outcome waits for the end of their function."""
         self._deadline = inf
         """No interruption has an earlier one."""
         self._kill_at = inf
@@ -168,10 +171,10 @@ class ConcurrentExecutor:
         self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
 
     def _end_stuck(self, stuck: Sequence[str]) -> None:
-        """Report these calls, except those under a limit; kill the process when only such calls are left."""
+        """Report these calls, except the exclusive ones; kill the process when only such calls are left."""
         for name in stuck:
             self._interruptions[name].deadline = inf
-        self._end_interrupted([name for name in stuck if not self._calls[name].keeps_place])
+        self._end_interrupted([name for name in stuck if name not in self._exclusive])
         if 0 < len(self._calls) == sum(i.deadline == inf for i in self._interruptions.values()):
             self.process.kill()
 
@@ -214,7 +217,11 @@ class ConcurrentExecutor:
         self._stop_timing(call)
         self._interruptions[call_id] = Interruption(partial(outcome, call, self._clock), inf)
         self._set_deadline(self._interruptions[call_id], ANSWER_SECONDS)
-        self.process.send(Kind.INTERRUPT, {"id": call_id, "is_timeout": is_timeout})
+        is_exclusive = call.keeps_place or (is_timeout and _runs_again_after_timeout(call))
+        if is_exclusive:
+            self._exclusive.add(call_id)
+        head = {"id": call_id, "is_timeout": is_timeout, "waits_for_threads": is_exclusive}
+        self.process.send(Kind.INTERRUPT, head)
 
     def _set_deadline(self, interruption: Interruption, seconds: float) -> None:
         interruption.deadline = self._clock.monotonic() + seconds
@@ -227,6 +234,7 @@ class ConcurrentExecutor:
     def _finish(self, call: ActiveCall, outcome: CallEnd) -> EndedCall:
         call_id = call.message.id
         del self._calls[call_id]
+        self._exclusive.discard(call_id)
         if not self._interruptions.pop(call_id, None):
             self._stop_timing(call)
         call.move(CallState.ENDED)
@@ -247,6 +255,15 @@ def _due(calls: OrderedDict[str, ActiveCall], limit: float) -> float:
     """Return when the first of these calls exceeds its time limit."""
     call = next(iter(calls.values()), None)
     return call.started + (call.time_limit(limit) or inf) if call else inf
+
+
+def _runs_again_after_timeout(call: ActiveCall) -> bool:
+    """Return whether a retry follows, or the halves of a batch."""
+    if len(call.members) > 1:
+        return True
+    message = call.members[0].message if call.members else call.message
+    rule = call.route.socket.spec.retry or call.route.processor.spec.retry
+    return next_attempt(rule, message, Failure(type="timeout", message=""), (), 0.0) is not None
 
 
 def _timeout(limit: float, call: ActiveCall, clock: Clock) -> CallEnd:

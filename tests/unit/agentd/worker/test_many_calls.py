@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.call.active_call import CallState
@@ -16,7 +17,7 @@ from agentd.worker.executors.many_calls import ANSWER_SECONDS, THREAD_SECONDS
 from agentd.worker.executors.process import Phase
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.status_report import snapshot
-from flowctl.model.networks.limits import PartitionLimit
+from flowctl.model.networks.limits import PartitionLimit, Retry
 from tests import executor_harness
 from tests.flows import item, processor, route
 
@@ -209,16 +210,33 @@ def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
     assert stand.failures == {"stuck": "timeout"}
 
 
+UNINTERRUPTIBLE = """
+def work(name):
+    mark(name)
+    while True:
+        try: return wait_for(name + '.end')
+        except BaseException: pass
+"""
+CALLERS = {
+    "thread": "rows = work",
+    "to_thread": "async def rows(name): await asyncio.to_thread(work, name)",
+}
+EXCLUSIVE = {
+    "limit": route(limit=PartitionLimit(concurrency=1)),
+    "retry": route(retry=Retry(max=1)),
+}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("release", ["late", "other"])
-def test_stuck_call_keeps_its_place_in_a_limit_until_it_or_its_process_ends(
-    start: Start, release: str
+@pytest.mark.parametrize("caller", CALLERS)
+@pytest.mark.parametrize("rule", EXCLUSIVE)
+def test_stuck_call_with_a_limit_or_a_retry_fails_when_it_or_its_process_ends(
+    start: Start, release: str, caller: str, rule: str
 ) -> None:
-    code = "def rows(name):\n mark(name)\n while True:\n  try: return wait_for(name + '.end')\n  except BaseException: pass"
-    stand = start(code)
+    stand = start(UNINTERRUPTIBLE + CALLERS[caller])
     (old,) = stand.crew.pool
-    limited = route(limit=PartitionLimit(concurrency=1))
-    stand.crew.take(item(limited, call_id="late", body=b'"late"'))
+    stand.crew.take(item(EXCLUSIVE[rule], call_id="late", body=b'"late"'))
     stand.clock.seconds += 100
     stand.start("other")
     stand.until_marked("late", "other")
@@ -236,6 +254,20 @@ def test_stuck_call_keeps_its_place_in_a_limit_until_it_or_its_process_ends(
         {"late": "timeout"},
         release == "late",
     )
+
+
+def test_stuck_call_without_attempts_left_fails_at_once(start: Start) -> None:
+    stand = start(UNINTERRUPTIBLE + CALLERS["to_thread"])
+    (executor,) = stand.crew.pool
+    last = item(EXCLUSIVE["retry"], call_id="late", body=b'"late"')
+    last.message = replace(last.message, attempt=2)
+    stand.crew.take(last)
+    stand.crew.flush()
+    stand.until_marked("late")
+    stand.clock.seconds += 100
+    stand.crew.end_late(100.0)
+    stand.until_ended(1)
+    assert (stand.failures, executor in stand.crew.pool) == ({"late": "timeout"}, True)
 
 
 def test_executor_is_replaced_if_a_thread_outlasts_the_cancelled_wait_for_it(start: Start) -> None:
