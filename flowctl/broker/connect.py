@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 from flowctl.broker.base import Broker
@@ -19,18 +20,20 @@ def open_broker(
     name: str = "",
     connect_timeout: float = CONNECT_TIMEOUT,
     passwords: Candidates = tuple,
+    is_ordered: Callable[[str], bool] = lambda _queue: False,
 ) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
     `name` identifies this connection to administrators of the broker. A request fails after
-    `connect_timeout` seconds if the broker is unreachable or its file is locked.
+    `connect_timeout` seconds if the broker is unreachable or its file is locked. Reading does not change the
+    order in which a consumer receives the messages of a queue that `is_ordered`.
 
     Raises:
         Misconfigured: the URL is not supported, or the SQLite library is too old.
     """
     scheme = url.partition(":")[0]
     if scheme in {"amqp", "amqps"}:
-        return _open_rabbit(url, name, connect_timeout, passwords)
+        return _open_rabbit(url, name, connect_timeout, passwords, is_ordered)
     if scheme == "embedded":
         return _open_embedded(url, name, connect_timeout)
     raise Misconfigured(
@@ -65,7 +68,15 @@ def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
     return EmbeddedBroker(embedded_path(url), name=name, connect_timeout=connect_timeout)
 
 
-def _open_rabbit(url: str, name: str, connect_timeout: float, passwords: Candidates) -> Broker:
+def _open_rabbit(
+    url: str,
+    name: str,
+    connect_timeout: float,
+    passwords: Candidates,
+    is_ordered: Callable[[str], bool],
+) -> Broker:
     from flowctl.broker.rabbit.broker import RabbitBroker
 
-    return RabbitBroker(url, name=name, connect_timeout=connect_timeout, passwords=passwords)
+    return RabbitBroker(
+        url, name=name, connect_timeout=connect_timeout, passwords=passwords, is_ordered=is_ordered
+    )

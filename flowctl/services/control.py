@@ -296,11 +296,15 @@ def _open_broker(
     settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
 ) -> Broker:
     from flowctl.broker.connect import open_broker
-    from flowctl.services.priority_broker import PriorityBroker
+    from flowctl.services.priority_broker import PriorityBroker, is_ordered
 
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
-        settings.broker, name=name, connect_timeout=connect_timeout, passwords=newer
+        settings.broker,
+        name=name,
+        connect_timeout=connect_timeout,
+        passwords=newer,
+        is_ordered=partial(is_ordered, store),
     )
     broker = cast("Broker", PriorityBroker(broker, store, clock))
     if settings.shared:

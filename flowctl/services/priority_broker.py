@@ -282,6 +282,20 @@ class PriorityBroker:
         self.physical.delete_all(self.physical.depth(name for name in possible if ":" in name))
 
 
+def is_ordered(store: Store, part: str) -> bool:
+    """Return whether the order of the messages in a part of a queue decides that of calls; False if that is unknown."""
+    try:
+        owner = store.queue_traits.owner(whole_queue(part))
+    except FlowError:
+        return False
+    if owner is None:
+        return False
+    socket, plug = owner
+    limit = socket.spec.limit
+    has_order = bool(socket.spec.debounce or (limit and limit.concurrency == 1))
+    return has_order and not (plug and plug.spec.gather)
+
+
 def physical(broker: Broker) -> Broker:
     """Return the broker of a `Control` in which each part of a queue is a separate one."""
     return getattr(broker, "physical", broker)

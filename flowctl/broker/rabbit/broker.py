@@ -26,6 +26,7 @@ from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.consume import RabbitSubscription
 from flowctl.broker.rabbit.held import take_held
 from flowctl.broker.rabbit.loop import Loop
+from flowctl.broker.rabbit.ordered_queues import OrderedQueues
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
 from flowctl.broker.rabbit.read import forward_properties
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
@@ -71,7 +72,9 @@ class RabbitBroker:
         name: str = "",
         connect_timeout: float = LONG_ANSWER,
         passwords: Candidates = tuple,
+        is_ordered: Callable[[str], bool] = lambda _queue: False,
     ) -> None:
+        self._ordered = OrderedQueues(self._read_depths, is_ordered)
         self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
         self._place = redact(url)
@@ -198,11 +201,14 @@ class RabbitBroker:
         AMQP reports ready messages and consumers only: `unacked` counts the deliveries of this
         object's subscriptions.
         """
-        names = list(queues)
-        found = self._run(admin.depths(names), ANSWER + len(names) * EACH)
+        found = self._read_depths(queues)
         self._known_queues.update(found)
         own = self._count_unacked()
         return {queue: replace(depth, unacked=own.get(queue, 0)) for queue, depth in found.items()}
+
+    def _read_depths(self, queues: Iterable[str]) -> dict[str, Depth]:
+        names = list(queues)
+        return self._run(admin.depths(names), ANSWER + len(names) * EACH)
 
     def queues(self) -> list[str]:
         """Return the queues declared, consumed or queried by this object; AMQP has no listing."""
@@ -213,13 +219,16 @@ class RabbitBroker:
         """Return ready messages, oldest first, leaving each in its place.
 
         They are fetched and given back: for that moment no consumer sees them, and afterwards they
-        are flagged as redelivered.
+        are flagged as redelivered. An ordered queue with a consumer shows none.
         """
+        if not self._ordered.may_read(queue):
+            return []
         return self._run(admin.peek(queue, limit, offset), LONG_ANSWER)
 
     def browse(self, queue: str) -> Iterator[list[Message]]:
         """Yield all ready messages, read at once: RabbitMQ has no position to continue from."""
-        yield self.peek(queue, limit=sys.maxsize)
+        is_read = self._ordered.must_read(queue)
+        yield self._run(admin.peek(queue, sys.maxsize, 0), LONG_ANSWER) if is_read else []
 
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
         """Pass copies of all messages of these queues to `take`, and of all delayed messages for them."""
@@ -227,7 +236,8 @@ class RabbitBroker:
         # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both places.
         self._run(export.export_delayed(frozenset(names), take), LONG_ANSWER)
         for name in names:
-            self._run(export.ready(name, take), LONG_ANSWER)
+            if self._ordered.must_read(name):
+                self._run(export.ready(name, take), LONG_ANSWER)
 
     def take_held(self) -> HeldMessages:
         """Return what the subscriptions of this object hold, and have returned since the last call."""
@@ -240,7 +250,7 @@ class RabbitBroker:
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""
-        return self._run(search.locate(message_id, queues), LONG_ANSWER)
+        return self._run(search.locate(message_id, self._ordered.readable(queues)), LONG_ANSWER)
 
     def purge(self, queue: str) -> int:
         """Remove all ready messages and return how many there were."""
