@@ -19,6 +19,7 @@ from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.snapshots import ReadBlobs
 from flowctl.recipe.syntax.requirements import relative_path, resolve_relative
+from flowctl.text.formatting import first_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,12 +100,19 @@ def _from_git(
         has_submodules = bool(mirror.submodules(commit))
     if has_submodules:
         try:
-            checkout = check_out(url, commit, cache=cache, log=log, clock=clock, allowed=allowed)
+            checkout, missing = check_out(
+                url, commit, cache=cache, log=log, clock=clock, allowed=allowed
+            )
         except SourceRefused:
             raise
         except BuildFailed as error:
             note = f"the repository is used without its submodules: {error}"
             log.write(note)
+        else:
+            if missing:
+                path = min(missing)
+                note = f"the repository is used without submodule {first_of(sorted(missing))}: {missing[path]}"
+                log.write(note)
     root = _root(checkout, source, log)
     identity = f"git {checkout.name} {source.path}"
     return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)

@@ -102,7 +102,10 @@ def test_unfetchable_submodule_is_reported_and_fetched_later(made: Repositories)
     lost = made.folder / "rates"
     lost.rename(made.folder / "away")
     code = fetch(made)
-    assert 'submodule "common": submodule "rates": git' in code.note
+    assert "without submodule common/rates: git" in code.note
+    assert read(code, "common/common.txt") == "two"
+    assert not Path(code.paths[0], "common/rates").exists()
+    assert fetch(made).paths == code.paths
     assert "does not appear to be a git repository" in code.note
     assert read(code, "app.txt") == "three"
     (made.folder / "away").rename(lost)
