@@ -9,9 +9,10 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import RunCount
-from flowctl.model.calls.messages import OMITTED, Failure
+from flowctl.model.calls.messages import OMITTED, Failure, Message, Outgoing
 from flowctl.model.calls.tags import Match, RunStatus
-from flowctl.model.ids import RunId
+from flowctl.model.calls.values import NULL
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.local_run import Trial
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
@@ -112,6 +113,29 @@ def test_commands_show_a_partial_run(
     assert "partial" in partial.out + partial.err
     assert "done" not in partial.out + partial.err
     assert '"partial": true' in command.ok(*words, "-o", "json").out
+
+
+def test_wait_counts_the_failed_calls_of_a_run(command: Command, control: Control) -> None:
+    record(control, "failed", CallStatus.FAILED, Failure(type="KeyError", message="pot"))
+    assert "1 call failed" in command.ok("wait", "run", RUN).err
+    assert '"failed": 1' in command.ok("wait", "run", RUN, "-o", "json").out
+
+
+def test_wait_does_not_call_a_run_done_that_leaves_the_records(
+    command: Command, control: Control
+) -> None:
+    recipe = RECIPE.replace(
+        "plugs:",
+        "  q: {source: {command: cat}, sockets: {f: {}}, track: errors}\nplugs:\n  - p.total -> q.f",
+    )
+    command.ok("apply", "-", "-y", stdin=recipe)
+    assert "is done" in command.ok("wait", "run", RUN).err
+    output = Outgoing(queue="shop.p.total-q.f", message=Message.first(CallId("output"), NULL))
+    sender = finished_commit("sender", output, run_id=RUN, socket="p.total")
+    control.store.traffic.recorder.commit([sender])
+    report = command.ok("wait", "run", RUN).err
+    assert "it may continue at q" in report
+    assert "is done" not in report
 
 
 def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
