@@ -8,10 +8,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
+from flowctl.config import cluster_use
 from flowctl.portable import sending
 
 if TYPE_CHECKING:
@@ -22,6 +24,26 @@ _ORDERS = "--flowctl-orders"
 _FLOW: pytest.StashKey[LocalFlow] = pytest.StashKey()
 _refused_in_threads: list[str] = []
 """Messages about sends of the running test whose exception does not reach pytest."""
+_UNMARKED: pytest.StashKey[set[str]] = pytest.StashKey()
+"""The IDs of the tests in which a `Flow` used a cluster, although they lack the marker."""
+
+
+def _refuse(message: str) -> NoReturn:
+    if threading.current_thread() is not threading.main_thread():
+        _refused_in_threads.append(message)
+    pytest.fail(message)  # not an `Exception`, which the code under test might catch
+
+
+def _guard_flow(item: pytest.Item, is_configured: bool) -> None:
+    """Keep a local test from the configured cluster; other tests may be meant for it, so they are only named."""
+    is_local = _FLOW in item.stash
+    if is_local and is_configured:
+        _refuse(
+            "a Flow would reach a real cluster, also with local_flow: use local_flow.send, "
+            f"or allow it with @pytest.mark.{_MARKER}"
+        )
+    if is_local or is_configured:
+        item.config.stash.setdefault(_UNMARKED, set()).add(item.nodeid)
 
 
 class _Guard(sending.Dispatcher):
@@ -29,13 +51,10 @@ class _Guard(sending.Dispatcher):
         self.handle(request.task, "")
 
     def handle(self, task: Any, call_id: str) -> NoReturn:
-        message = (
+        _refuse(
             f"{task.name}() would reach a real cluster: add the fixture local_flow to the test, "
             f"or allow it with @pytest.mark.{_MARKER}"
         )
-        if threading.current_thread() is not threading.main_thread():
-            _refused_in_threads.append(message)
-        pytest.fail(message)  # not an `Exception`, which the code under test might catch
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -75,7 +94,22 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
     with ExitStack() as stack:
         if item.get_closest_marker(_MARKER):
             stack.callback(sending.install, sending.install(None))
+        else:
+            guard = partial(_guard_flow, item)
+            cluster_use.observers.append(guard)
+            stack.callback(cluster_use.observers.remove, guard)
         yield
+
+
+def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
+    """Name the tests that used a cluster without the marker; a warning would fail them under `-W error`."""
+    if tests := config.stash.get(_UNMARKED, None):
+        more = f" and {len(tests) - 1} more" if len(tests) > 1 else ""
+        terminalreporter.write_line(
+            f"flowctl: a Flow used a real cluster in {min(tests)}{more}; "
+            f"add @pytest.mark.{_MARKER} if that is intended",
+            yellow=True,
+        )
 
 
 @pytest.hookimpl(trylast=True)

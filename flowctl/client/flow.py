@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
+from functools import partial
 from os import PathLike
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
@@ -17,6 +18,7 @@ from flowctl.client.rollouts import RolloutHandle
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
+from flowctl.config.cluster_use import note_use
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
@@ -31,7 +33,7 @@ from flowctl.portable.app import App
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls import calls, cancellations, canvases
 from flowctl.services.cluster import processors
-from flowctl.services.networks import applying, rollouts, sockets
+from flowctl.services.networks import applying, rollouts, sockets, withdrawn_code
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.records.call_selectors import Tags, selecting
 
@@ -62,7 +64,8 @@ class Flow:
 
     def __init__(self, network: str = "", *, state: str = "", broker: str = "") -> None:
         given = {"network": network, "state": state, "broker": broker}
-        self._session = ClientSession(load(overrides=given, given="Flow"))
+        on_use = partial(note_use, is_configured=not state)
+        self._session = ClientSession(load(overrides=given, given="Flow"), on_use=on_use)
 
     def __repr__(self) -> str:
         return f"Flow({self._session.settings.network!r})"
@@ -258,7 +261,7 @@ class Flow:
             Withdrawn: with `wait`, the canary was withdrawn.
             Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
-            Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
+            Refused: the code does not exist, or was withdrawn and no `canary` is given; with `wait`, a processor cannot start.
         """
         control = self._session.control.with_comment(comment)
         if celery or django or not recipe:
@@ -275,6 +278,7 @@ class Flow:
             plans = applying.plan(control, found)
             share = None if canary is None else str(canary)
             plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
+            plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
             for planned in plans:
                 _warn(planned.warnings)
             return applying.carry_out(

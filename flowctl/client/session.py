@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import ExitStack
 from typing import NamedTuple
 
@@ -32,8 +33,14 @@ class _Known(NamedTuple):
 class ClientSession(ProcessBound):
     """The connections of a `Flow`, opened and closed with it. A forked process opens new ones."""
 
-    def __init__(self, settings: Settings, control: Control | None = None) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        control: Control | None = None,
+        on_use: Callable[[], None] = lambda: None,
+    ) -> None:
         super().__init__()
+        self._on_use = on_use
         self.settings = settings
         self._lock = Lock()
         self._opened = ExitStack()
@@ -50,6 +57,7 @@ class ClientSession(ProcessBound):
         """
         if self._control is None:
             raise Refused("this flow is not open", remedy="use it inside of `with Flow(...)`")
+        self._on_use()
         return self._control
 
     @property
@@ -105,6 +113,7 @@ class ClientSession(ProcessBound):
         Raises:
             SchemaMismatch: the database is older or newer than this program.
         """
+        self._on_use()
         with self._lock:
             if self._control is None:
                 self._control = self._open()

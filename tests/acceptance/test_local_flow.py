@@ -264,6 +264,27 @@ def test_run_local_uses_mocks_but_not_another_module_of_that_name(project: Path)
             assert list(found.check().results.values()) == [[expected]]
 
 
+def test_plugin_keeps_a_flow_of_a_local_test_from_the_cluster(project: Path) -> None:
+    (project / "test_it.py").write_text(
+        "import pytest\nfrom flowctl import Flow\nearly = Flow('till').open()\n"
+        "def test_opens(local_flow): Flow('till').open()\n"
+        "def test_sends(local_flow): early.tasks.place.send()\n"
+        "def test_without_fixture(): early.waits()\n"
+        "def test_own_url(tmp_path): Flow(state=f'sqlite:///{tmp_path}/s.db').open().close()\n"
+        "@pytest.mark.flowctl_cluster\n"
+        "def test_marked(local_flow): early.waits(); early.close()\n"
+    )
+    command = [sys.executable, "-m", "pytest", "-p", "flowctl.pytest_plugin", "-W", "error"]
+    env = os.environ | {
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "FLOWCTL_HOME": str(project / "home"),
+    }
+    shown = subprocess.run(command, cwd=project, env=env, capture_output=True, text=True).stdout
+    assert "2 failed, 3 passed in" in shown, shown
+    assert shown.count("Failed: a Flow would reach a real cluster, also with local_flow: use") >= 2
+    assert "a Flow used a real cluster in test_it.py::test_without_fixture; add" in shown
+
+
 def test_plugin_guards_and_reports(project: Path) -> None:
     (project / "test_it.py").write_text(
         "import sys, pytest\nfrom till_tasks import *\nfrom flowctl.portable import sending\n"

@@ -71,6 +71,8 @@ def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
         assert "flowctl errors retry --ran-by shop@2" in done.stderr
         cluster.flowctl("errors", "retry", "--ran-by", "shop@2")
         until(lambda: finished() == sent, "the failed calls succeed on the old version")
+        assert apply("1 / 0") == exit_codes.CONFLICT
+        assert flow.price.total(4) == 4
 
         options = "--canary", "10%", "--decide-within", "1s", "--wait"
         assert apply("2 * x", *options) == exit_codes.UNDECIDED

@@ -20,7 +20,7 @@ from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes, rollouts
+from flowctl.services.networks import applying, recipes, rollouts, withdrawn_code
 from flowctl.state.store import Store
 from schedulerd.monitoring import call_counter
 from schedulerd.monitoring.rollouts import judge_all
@@ -125,6 +125,44 @@ def test_applying_the_code_of_a_canary_again_reports_its_share(release: Release)
         rollouts.with_canaries(release.owner, plans, "0")
     rollouts.end(release.owner, "n", RolloutState.PROMOTED)
     assert rollouts.with_canaries(release.owner, plans, "0") == plans
+
+
+def reviewed(control: Control, code: str, share: str | None = None, more: str = "") -> list[str]:
+    """Return the warnings of an apply about withdrawn code."""
+    processor = f"{{source: {{code: '{code}'}}, sockets: {{f: {{}}}}, {more}}}"
+    text = f"network: n\nprocessors:\n  p: {processor}"
+    plans = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    plans = rollouts.with_canaries(control, plans, share)
+    (planned,) = withdrawn_code.review(control, plans, may_refuse=share is None)
+    return [warning for warning in planned.warnings if "withdrawn release" in warning]
+
+
+@pytest.mark.quick
+def test_withdrawn_code_gets_all_runs_only_on_request(release: Release) -> None:
+    release.record(20, **failing())
+    assert release.look(20).state == "withdrawn"
+    owner = release.owner
+    with pytest.raises(Refused, match=r"withdrawn release.*failed in 20 of 20 calls"):
+        reviewed(owner, NEW)
+    assert reviewed(owner, NEW, "0")
+    assert reviewed(owner, NEW, "10%")
+    assert reviewed(owner, NEW, more="canary: 5%")
+    assert reviewed(owner, NEW, more="timeout: 1m")
+    assert not reviewed(owner, "def f(x): return 2 * x")
+    apply(owner, NEW, 10)
+    rollouts.end(owner, "n", RolloutState.PROMOTED)
+    apply(owner, OLD)
+    assert not reviewed(owner, NEW)
+
+
+def test_code_that_was_aborted_or_could_not_start_gets_only_a_warning(release: Release) -> None:
+    owner = release.owner
+    rollouts.end(owner, "n", RolloutState.WITHDRAWN)
+    assert reviewed(owner, NEW)
+    report(owner, apply(owner, NEW, 10), "secret KEY has no value")
+    assert release.look().state == "withdrawn"
+    (warning,) = reviewed(owner, NEW)
+    assert "secret KEY" in warning
 
 
 def test_a_canary_that_refuses_calls_before_their_start_is_withdrawn(release: Release) -> None:

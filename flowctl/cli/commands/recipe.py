@@ -24,7 +24,7 @@ from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes, rollouts, versions
+from flowctl.services.networks import applying, recipes, rollouts, versions, withdrawn_code
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
 
@@ -134,6 +134,7 @@ def plan(
     found = _read(session, place, file, celery, django)
     with session.control() as control:
         plans = rollouts.with_canaries(control, applying.plan(control, found), canary)
+        plans = withdrawn_code.review(control, plans, may_refuse=False)
         plans = [recipes.with_affected(control, item) for item in plans]
         warn(session, plans)
         compared = []
@@ -257,6 +258,7 @@ def apply(
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
+        plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
 
