@@ -105,8 +105,8 @@ figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README
 reference: $(VENV)/.installed-dev  ## Write the commands, recipe keys and settings into docs/reference
 	$(PY) -m tests.reference
 
-simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally and on daemons (FLOWS=20000 DAEMONS=200 SEED=0)
-	$(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
+simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally, with operations and on daemons (FLOWS=20000 HISTORIES=10000 DAEMONS=200 SEED=0)
+	$(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --histories $(or $(HISTORIES),10000) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)

@@ -22,12 +22,13 @@ from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.recipe.changes.diff import diff
 from flowctl.services import deletions
-from flowctl.services.calls import calls, cancellations, queued
+from flowctl.services.calls import approvals, balancing, calls, cancellations, queued
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import backups
 from flowctl.services.monitoring import joins
-from flowctl.services.networks import renamed_queues, renaming, undo
+from flowctl.services.networks import affected, renamed_queues, renaming, undo
 from flowctl.services.queues import queue_contents, queues, trash
 from flowctl.services.queues.timers import CancelledTimers
 from flowctl.services.records import retention
@@ -36,6 +37,7 @@ from flowctl.state.db.fields import JsonColumn
 from flowctl.state.db.tables import table_name
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox, unrun_calls
+from schedulerd.snapshot import SnapshotReader
 from tests import stores
 
 PLUG = PlugSpec(name="a.split-b.work", source="a.split", target="b.work")
@@ -393,3 +395,46 @@ def test_a_held_call_whose_plug_was_removed_returns_to_its_socket(stage):
     stores.apply(stage.control.store, structs.replace(spec, plugs=()))
     (released,) = stage.control.store.traffic.waits.take_out([stage.ids["held from a plug"]])
     assert released.queue == stage.socket
+
+
+def test_a_plan_counts_what_stays_and_warns_of_a_changed_priority(stage):
+    control = stage.control
+    spec = control.store.flows.spec(stage.network)
+    first, second = spec.processors
+    sockets = tuple(structs.replace(own, priority="high") for own in second.sockets)
+    processors = (first, structs.replace(second, sockets=sockets))
+    changed = structs.replace(spec, processors=processors, plugs=(GATHER,))
+    changes = diff(spec, changed)
+    assert affected.count_left_behind(control, changes, changed) == {stage.plug: 2}
+    (warning,) = affected.rule_warnings(control, changes)
+    assert warning.startswith("b.work gets another priority while it has 3 queued messages")
+
+
+def test_a_plan_counts_held_calls_as_work_of_a_restarted_processor(stage):
+    spec = stage.control.store.flows.spec(stage.network)
+    first, second = spec.processors
+    changed = structs.replace(spec, processors=(first, structs.replace(second, env={"A": "1"})))
+    (work,) = affected.work(stage.control, diff(spec, changed))
+    ready_and_delayed = 5
+    assert work.messages == ready_and_delayed + len(HoldReason) + 1
+
+
+def test_held_calls_count_for_alerts_and_for_the_shortest_queue(stage):
+    control = stage.control
+    depths = SnapshotReader(control, FlowCache(control)).current().depths
+    assert depths[stage.socket].waiting == 2 + len(HoldReason)
+    targets = [control.store.flows.socket(name, stage.network) for name in ("b.work", "a.other")]
+    chosen = balancing.balance(control, targets, depths[stage.socket].waiting)
+    assert {socket.name for socket in chosen} == {"a.other"}
+
+
+def test_nobody_decides_at_a_removed_socket(stage):
+    def pending():
+        return {approval.id for approval in approvals.pending(stage.control)}
+
+    before = pending()
+    delete_processor(stage, force=True)
+    stage.run_scheduler()
+    assert (len(before), pending()) == (2, set())
+    take_back(stage)
+    assert pending() == before

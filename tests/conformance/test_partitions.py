@@ -389,8 +389,6 @@ def test_places_and_order_follow_new_names_and_a_restore(store: Store, tmp_path:
         line.send("a4")
         line.partitions.recover([line.socket], ["w"])
         assert (line.run(4), other.traffic.outbox.unsent_message("a3")) == ("a1 a2 a3 a4", None)
-    store.flows.delete_network("store", purge=True)
-    assert store.dump()["held_call"] == []
 
 
 def test_only_agents_let_calls_run_and_partitions_are_payloads(

@@ -72,7 +72,8 @@ def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
 
 @pytest.mark.quick
 def test_a_limited_user_finds_a_call_that_arrived_before_a_renaming(store: Store) -> None:
-    stores.apply(store, stores.shop())
+    _, processor, socket = SOCKET.split(".")
+    stores.apply(store, stores.shop(processors=(stores.processor(processor, socket),), plugs=()))
     made = request("a1" * 16)
     made = structs.replace(made, record=structs.replace(made.record, network="former"))
     store.traffic.approvals.arrive([made])

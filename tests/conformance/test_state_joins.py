@@ -194,13 +194,17 @@ def test_a_join_is_reported_when_nothing_in_its_run_can_complete_it(store: Store
     assert incomplete("shop", later, without=[SOCKET]) == []
 
 
-def test_deleting_a_socket_deletes_its_join_values(store: Store) -> None:
+def test_the_values_of_a_removed_socket_wait_for_its_return(store: Store) -> None:
     apply(store, shop())
     arrive(store, "l1", "left", "left", "right")
     arrive(store, "g1", "0", mode="gather", total=3, key="s")
     apply(store, shop(processors=shop().processors[:1], plugs=()))
-    assert store.dump()["slot"] == store.dump()["gathering"] == []
+    assert store.traffic.left_values.counts([SOCKET]) == {SOCKET: 2}
     assert status(store, "l1") is CallStatus.CANCELLED
+    apply(store, shop())
+    assert store.traffic.left_values.counts([SOCKET]) == {}
+    assert status(store, "l1") is CallStatus.WAITING
+    assert arrive(store, "r1", "right", "left", "right")
 
 
 def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:

@@ -30,6 +30,8 @@ class Outcome:
     violations: list[Violation] = field(default_factory=list)
     unspecified: str = ""
     """Why a part of the run could not be compared with the interpreter."""
+    operations: int = 0
+    """How many operations took place before the flow ended."""
     lists: list[str] = field(default_factory=list)
     """The lists that functions received before the first rest, in their order."""
 
@@ -81,6 +83,8 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
         runtime.come_to_rest(trials)
     for course in going:
         course.check_second_rest()
+    for course in courses:
+        course.outcome.operations = course.trial.operations
     return [course.outcome for course in courses]
 
 

@@ -20,6 +20,7 @@ from flowctl.services.queues import orphaned_queues, queue_contents, queues, unr
 from tests.simulation import local, operations
 from tests.simulation.course import Outcome
 from tests.simulation.graph import INNER, Flow
+from tests.simulation.interpreter import Interpreter
 from tests.simulation.recipes import Layout
 from tests.simulation.trial import Trial
 
@@ -29,11 +30,11 @@ _MOST_OPERATIONS = 3
 def with_operations(flow: Flow, names: tuple[str, ...] = operations.NAMES) -> Flow:
     """Return a flow with operations at drawn moments."""
     random = Random(f"operations/{flow.seed}")
+    calls = Interpreter(flow).run(flow.sends).ledger.total()
     changed = deepcopy(flow)
     count = random.randint(1, _MOST_OPERATIONS)
-    last = 2 * len(flow.nodes) * len(flow.sends)
     changed.operations = sorted(
-        (random.randint(0, last), random.choice(names)) for _ in range(count)
+        (random.randint(0, calls), random.choice(names)) for _ in range(count)
     )
     return changed
 
@@ -104,6 +105,7 @@ class _InterruptedRuntime(local.LocalRuntime):
         _, name = self._pending.pop(0)
         with self._operating():
             getattr(self._operations, name)()
+        trial.operations += 1
         trial.has_forgotten_records = self._operations.has_forgotten_records
         trial.has_forgotten_failures = self._operations.has_forgotten_failures
         return True

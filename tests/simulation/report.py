@@ -43,6 +43,8 @@ def summary(title: str, outcomes: list[Outcome]) -> Iterator[str]:
     passed = len(outcomes) - len(refused) - len(failed)
     share = len(refused) / max(len(outcomes), 1)
     yield f"{title}: {len(outcomes)} flows, {passed} passed, {len(refused)} refused ({share:.1%}), {len(failed)} failed"
+    if operations := sum(item.operations for item in outcomes):
+        yield f"{operations:7}  operations"
     for label, texts in (("refused", refused), ("not compared", unspecified), ("failed", failed)):
         for text, count in Counter(texts).most_common():
             yield f"{count:7}  {label}: {text}"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation import local, report
+from tests.simulation import histories, local, report
 from tests.simulation.grammar import draw
 
 SEEDS_PER_TEST = 25
@@ -14,6 +14,15 @@ def test_generated_flows_keep_the_laws(first):
     failed = [report.failure_text(outcome) for outcome in outcomes if outcome.violations]
     assert not failed, "\n\n".join(failed)
     assert sum(bool(outcome.refusal) for outcome in outcomes) < SEEDS_PER_TEST / 3
+
+
+@pytest.mark.parametrize("first", range(0, 50, SEEDS_PER_TEST))
+def test_operations_leave_the_results_unchanged(first):
+    flows = [histories.with_operations(draw(seed)) for seed in range(first, first + SEEDS_PER_TEST)]
+    outcomes = list(map(histories.simulate, flows))
+    failed = [report.failure_text(outcome) for outcome in outcomes if outcome.violations]
+    assert not failed, "\n\n".join(failed)
+    assert sum(outcome.operations for outcome in outcomes) > SEEDS_PER_TEST / 2
 
 
 @pytest.mark.parametrize("seed", [8471, 10092, 12909, 17709, 19319])

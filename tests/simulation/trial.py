@@ -66,6 +66,7 @@ class Trial:
         self.most_held: Counter[str] = Counter()
         """The most calls that were seen to wait for the limit of each socket."""
         self.is_repaired = False
+        self.operations = 0
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
         self._control = control

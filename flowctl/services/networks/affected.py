@@ -25,7 +25,34 @@ def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -
     return queue_contents.count_left_by_removal(control, names) if names else {}
 
 
-def join_warnings(control: Control, changes: Changes) -> Iterator[str]:
+def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each changed rule that cannot carry its waiting work over."""
+    yield from _join_warnings(control, changes)
+    with suppress(BrokerUnavailable):
+        yield from _priority_warnings(control, changes)
+
+
+def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each queue with messages whose default priority changes: each priority has its own part."""
+    for change in changes.changes:
+        before, after = change.before, change.after
+        if not (
+            isinstance(before, SocketSpec | PlugSpec) and isinstance(after, SocketSpec | PlugSpec)
+        ):
+            continue
+        if before.priority == after.priority:
+            continue
+        name = _present_queue(changes, f"{changes.network}.{change.name}")
+        plugs = control.store.flows.plugs(changes.network)
+        own = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
+        if count := sum(depth.ready for depth in queue_contents.due_depths(control, own).values()):
+            yield (
+                f"{change.name} gets another priority while it has {plural(count, 'queued message')};"
+                " later messages of the same priority may run before them, also under a limit"
+            )
+
+
+def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each join or gather whose waiting values these changes concern."""
     joins = control.store.traffic.joins
     for change in changes.changes:

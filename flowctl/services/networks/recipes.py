@@ -318,7 +318,7 @@ def plan(
     for name, paths in projects.changed_files(changes):
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
-    notes += affected.join_warnings(control, changes)
+    notes += affected.rule_warnings(control, changes)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,

@@ -49,11 +49,19 @@ def _sum_depths(
 
 
 def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, int]:
-    """Return the number of messages that stay in each of these queues if its socket or plug is removed."""
+    """Return the number of messages that stay in each of these queues if their sockets and plugs are removed."""
     names = list(queues)
     counts = control.store.traffic.left_values.count_if_removed(names)
+    removed = set(names)
+    staying = {
+        plug.queue
+        for plug in control.store.flows.plugs()
+        if f"{plug.network}.{plug.spec.target}" not in removed
+    }
     for name, depth in depths(control, names).items():
-        counts[name] = counts.get(name, 0) + depth.total
+        # A held call has arrived at its socket, and no longer needs its plug.
+        left = depth.total - depth.held if name in staying else depth.total
+        counts[name] = counts.get(name, 0) + left
     return {name: count for name, count in sorted(counts.items()) if count}
 
 
@@ -185,11 +193,14 @@ def delete_queues(control: Control, queues: Iterable[str]) -> int:
     return count
 
 
-def end_late_values(control: Control, queues: Iterable[str]) -> None:
-    """End the calls of values that workers stored in joins after the sockets of these queues were removed."""
-    values = control.store.traffic.left_values
-    for socket in values.count_if_removed(queues):
-        values.end_late(socket)
+def settle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
+    """Treat what workers stored after these queues lost their consumer like what was there at the removal."""
+    traffic = control.store.traffic
+    names = list(queues)
+    for socket in traffic.left_values.count_if_removed(names):
+        traffic.left_values.end_late(socket)
+    if with_held := list(traffic.held.depths(names)):
+        traffic.held.detach_from_plugs(with_held)
 
 
 def release_held(control: Control, ids: Sequence[str]) -> int:

@@ -25,8 +25,9 @@ from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, update, within
-from flowctl.state.db.tables import PlugRow, SocketRow, columns
+from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+from flowctl.state.networks.removal import detach_held_calls
 
 RUNNING, ENDED = "running", "ended"
 """Values of the column `reason` beside those of `HoldReason`."""
@@ -117,6 +118,11 @@ class HeldCalls(Repository):
             for name in names[1:]
             if not count(self.database, SocketRow, SocketRow.queue == name)
         ]
+
+    @writing
+    def detach_from_plugs(self, queues: Sequence[str]) -> None:
+        """Let the calls from these queues belong to their sockets, if only their plugs were removed."""
+        detach_held_calls(self.database, queues)
 
     def tidy_missing(self, socket: str, *, is_renamed: bool) -> int:
         """Free what the rows of a missing socket occupy; return the number of calls that go back to their queues.
@@ -245,8 +251,7 @@ def release_held(
     `is_decided` means that they are calls of approvals, whose workers are to carry out the decision.
     """
     calls = _remove(database, ids)
-    homes = {} if target else _homes(database, calls)
-    back = [Outgoing(queue=target or homes[call.queue], message=call.message) for call in calls]
+    back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:
@@ -254,16 +259,6 @@ def release_held(
     if target is not None:
         put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back
-
-
-def _homes(database: Database, calls: Sequence[HeldCall]) -> dict[str, str]:
-    """Return where the calls of each queue return to: to their socket if only their plug was removed."""
-    homes = {}
-    for queue, socket in {(call.queue, call.socket) for call in calls}:
-        has_lost_plug = queue != socket and not count(database, PlugRow, PlugRow.queue == queue)
-        has_socket = has_lost_plug and count(database, SocketRow, SocketRow.queue == socket)
-        homes[queue] = socket if has_socket else queue
-    return homes
 
 
 def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:

@@ -11,6 +11,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.naming import plug_queue
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import Changes
@@ -29,10 +30,11 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
 )
 from flowctl.state.networks import flow_queries
+from flowctl.state.networks.call_ends import record_cancelled, record_reopened
+from flowctl.state.networks.removal import detach_held_calls
 from flowctl.text.formatting import plural
 
 _NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
-_OPEN: dict[str, Any] = {"finished_at": None, "failure": None, "error": ""}
 
 
 def update_waiting_calls(database: Database, changes: Changes) -> None:
@@ -41,6 +43,8 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     _follow_targets(database, changes)
     _follow_arguments(database, changes)
     _follow_zip(database, changes)
+    former = [change.before for change in changes.of("plug") if isinstance(change.before, PlugSpec)]
+    detach_held_calls(database, [plug_queue(changes.network, spec) for spec in former])
     for change in changes.of("plug"):
         before, after = (
             isinstance(spec, PlugSpec) and spec.gather for spec in (change.before, change.after)
@@ -55,11 +59,9 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     ended += [SQL(IS_UNRUN), CallRow.error.startswith(f"{REMOVED}:")]
     for some in chunks([change.name for change in changes.of("socket", "add")]):
         where = [*ended, CallRow.plug == "", CallRow.socket.in_(some)]
-        update(database, CallRow, where, status=CallStatus.QUEUED, **_OPEN)
+        record_reopened(database, where, CallStatus.QUEUED)
     for some in chunks([change.name for change in changes.of("plug", "add")]):
-        update(
-            database, CallRow, [*ended, CallRow.plug.in_(some)], status=CallStatus.QUEUED, **_OPEN
-        )
+        record_reopened(database, [*ended, CallRow.plug.in_(some)], CallStatus.QUEUED)
 
 
 def _protect_approvals(database: Database, changes: Changes) -> None:
@@ -88,13 +90,9 @@ def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bo
     where = [SQL(IS_UNFINISHED), CallRow.network == network, CallRow.plug == plug, holds_value]
     if not is_removed:
         is_cancelled = CallRow.status == CallStatus.CANCELLED
-        update(database, CallRow, [*where, is_cancelled], status=CallStatus.WAITING, **_OPEN)
+        record_reopened(database, [*where, is_cancelled], CallStatus.WAITING)
         return
-    update(
-        database, CallRow, [*where, CallRow.status == CallStatus.WAITING],
-        status=CallStatus.CANCELLED, finished_at=database.clock.now(), failure=_NO_PLUG,
-        error=f"{_NO_PLUG.type}: {_NO_PLUG.message}",
-    )  # fmt: skip
+    record_cancelled(database, [*where, CallRow.status == CallStatus.WAITING], _NO_PLUG)
 
 
 def _follow_targets(database: Database, changes: Changes) -> None:

@@ -6,7 +6,7 @@ messages are never deleted here: they continue if their socket returns.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from peewee import SQL, fn
@@ -14,6 +14,7 @@ from peewee import SQL, fn
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
+from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, record, select, update, write_stamp
 from flowctl.state.db.tables import (
@@ -93,6 +94,16 @@ def _approval_ids(socket: str) -> Any:
 
 def _value_ids(socket: str) -> Any:
     return SlotRow.select(SlotRow.call_id).where(SlotRow.socket == socket)
+
+
+def detach_held_calls(database: Database, queues: Sequence[str]) -> None:
+    """Let held calls whose plug was removed belong to the queue of their socket, at which they have arrived."""
+    row = HeldCallRow
+    has_socket = row.socket.in_(SocketRow.select(SocketRow.queue))
+    has_no_plug = row.queue.not_in(PlugRow.select(PlugRow.queue))
+    for some in chunks(queues):
+        where = [row.queue.in_(some), SQL("reason <> 'ended'"), has_socket, has_no_plug]
+        update(database, row, where, queue=row.socket)
 
 
 def retire(database: Database, *where: Any) -> None:

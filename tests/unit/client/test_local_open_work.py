@@ -1,0 +1,66 @@
+"""Retention and changed rules leave open work intact."""
+
+from datetime import timedelta
+
+import pytest
+from msgspec import structs
+
+from flowctl import LocalFlow
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.waits import Delay
+from flowctl.services.records import retention
+from tests import stores
+from tests.unit.client.local_recipes import write
+
+CODE = """
+def same(x): return x
+def pair(a, b): return [a, b]
+"""
+WEEKS = timedelta(weeks=2)
+
+
+@pytest.fixture
+def flow():
+    with LocalFlow() as opened:
+        yield opened
+
+
+def collect(flow):
+    """Delete expired records as the scheduler does, and return the sockets of the other calls."""
+    control = flow._control
+    retention.collect(control, [age for age in retention.ages(control) if age.kind == "calls"])
+    return sorted(call.socket for call in control.store.traffic.calls.page(CallFilter())[0])
+
+
+def test_retention_keeps_the_values_of_a_latest_join(flow, tmp_path):
+    sockets = {"take": "same", "prices": "same", "bill": {"task": "pair", "join": "latest"}}
+    flow.load(write(tmp_path, CODE, sockets, ["take bill argument=a", "prices bill argument=b"]))
+    flow.send("p.prices", "list")
+    flow.send("p.take", 1)
+    flow.send("p.take", 2)
+    flow.advance(WEEKS)
+    assert collect(flow) == ["p.bill", "p.bill"]
+    flow.send("p.take", 3)
+    assert flow.results("p.bill") == [[2, "list"], [3, "list"]]
+
+
+def test_retention_keeps_the_first_call_of_a_run_until_it_ends(flow, tmp_path):
+    sockets = dict.fromkeys(("first", "second", "last"), "same")
+    flow.load(write(tmp_path, CODE, sockets, ["first second", "second last delay=20d"]))
+    flow.send("p.first", 1)
+    flow.advance(WEEKS)
+    assert collect(flow) == ["p.first"]
+    flow.advance(WEEKS)
+    assert collect(flow) == []
+
+
+def test_a_changed_delay_does_not_concern_messages_that_wait(flow, tmp_path):
+    flow.load(write(tmp_path, CODE, {"take": "same", "mail": "same"}, ["take mail delay=1h"]))
+    flow.send("p.take", 1)
+    store = flow._control.store
+    spec = store.flows.spec("n")
+    plugs = tuple(structs.replace(plug, delay=Delay(until="at")) for plug in spec.plugs)
+    stores.apply(store, structs.replace(spec, plugs=plugs))
+    flow._flow.load("n")
+    flow.advance(WEEKS)
+    assert flow.results("p.mail") == [1]
