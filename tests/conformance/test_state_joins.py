@@ -30,7 +30,7 @@ def arrival(id_: str, argument: str, *needs: str, mode: str = "zip", **fields: A
         argument=argument,
         message=message(id_, body=id_.encode()),
     )
-    record = call(id_, socket="store.save", argument=argument, finished_at=None)
+    record = call(id_, socket="store.save", argument=argument, started_at=None, finished_at=None)
     return Arrival(slot=slot, call=record, mode=mode, needs=needs, **fields)
 
 

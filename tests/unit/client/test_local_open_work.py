@@ -49,7 +49,7 @@ def test_retention_keeps_the_first_call_of_a_run_until_it_ends(flow, tmp_path):
     flow.load(write(tmp_path, CODE, sockets, ["first second", "second last delay=20d"]))
     flow.send("p.first", 1)
     flow.advance(WEEKS)
-    assert collect(flow) == ["p.first"]
+    assert collect(flow) == ["p.first", "p.last"]
     flow.advance(WEEKS)
     assert collect(flow) == []
 
