@@ -47,7 +47,7 @@ class Kind(IntEnum):
     INTERRUPT = 30
     """To an executor with many calls: a timeout or a cancellation of one of them."""
     BLOCKED = 31
-    """From such an executor: the line that blocks its event loop."""
+    """The line at which a long call is; from such an executor without an id, the line that blocks its event loop."""
     REQUEST = 40
     """A running call needs the database; see `worker/commit/requests.py`."""
 

@@ -116,15 +116,15 @@ class DeploymentState:
     finished: bool = False
     reported: tuple[DeploymentStatus, str, int] | None = None
     beat_at: float = 0.0
-    reported_work: tuple[int, ...] = ()
+    reported_work: tuple[object, ...] = ()
 
     @property
-    def work(self) -> tuple[int, ...]:
+    def work(self) -> tuple[object, ...]:
         """Values whose change is reported with the next heartbeat: counters of its worker."""
         if self.idle and self.assignment:
             return self.assignment.deployment.concurrency, self.requested is Desired.PAUSED
         report = self.worker.report if self.worker else None
-        return (report.busy, report.calls, report.failed) if report else ()
+        return (report.busy, report.calls, report.failed, report.call_report) if report else ()
 
     @property
     def version(self) -> Version | None:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from flowctl.model.cluster.fleet import CallReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 
@@ -92,6 +93,7 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     canary: str | None = None
     """The rollout whose canary it has loaded or cannot run; None from workers of 0.4.0, which run only one side."""
     canary_error: str = ""
+    call_report: CallReport | None = None
 
     def is_news_after(self, before: WorkerReport) -> bool:
         """Return whether a change must not wait for the next heartbeat, as the counters do.

@@ -343,6 +343,7 @@ class Machine:
             requested_restarts=version.restarts,
             canary=(report and report.canary) or "",
             canary_error=report.canary_error[:MAX_REASON] if report else "",
+            call_report=report.call_report if report else None,
         )
         return as_idle(beat, state) if state.idle else beat
 

@@ -12,6 +12,7 @@ import sys
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import Any
 
 from .failures import format_frames
@@ -59,10 +60,12 @@ class EventLoop:
             self._earlier = asyncio.all_tasks(self.loop)
         self._main = asyncio.Task(coroutine, loop=self.loop)
         interrupts.cancel_coroutine = self.cancel
+        interrupts.awaiting_frames = partial(suspended_frames, self._main)
         try:
             return self.loop.run_until_complete(self._main)
         finally:
             interrupts.cancel_coroutine = None
+            interrupts.awaiting_frames = tuple
 
     def cancel(self) -> str | None:
         """In a signal handler: cancel the call and return where it waits.

@@ -1,10 +1,11 @@
-"""Type, message and traceback of a failure, as reported to the worker."""
+"""Failures of calls and places in their code, as reported to the worker."""
 
 from __future__ import annotations
 
+import linecache
 import os
 import traceback
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from types import FrameType
 from typing import Any
 
@@ -24,6 +25,7 @@ _RUN_USER_CODE = (
     "flowctl/portable/django/loading.py",
 )
 """Files outside this folder through which the executor runs the user's code."""
+_STANDARD = os.path.dirname(os.__file__) + os.sep
 
 
 def explain(error: BaseException) -> str:
@@ -77,6 +79,38 @@ def format_frames(frames: Iterable[FrameType]) -> str:
 def is_ours(path: str) -> bool:
     """Return whether a file belongs to the executor, or to what it runs the user's code with."""
     return path.startswith((_FOLDER, "<frozen importlib")) or path.endswith(_RUN_USER_CODE)
+
+
+def line_of_call(stack: Sequence[FrameType]) -> str:
+    """Describe the first line of the user's code in a stack, or else of an installed package; empty if there is none."""
+    frames = foreign_frames(stack)
+    own = [frame for frame in frames if not is_installed(frame)]
+    return describe_line((own or frames)[0]) if frames else ""
+
+
+def describe_line(frame: FrameType) -> str:
+    """Return the file, line number, function and code at which a frame is."""
+    path, number = frame.f_code.co_filename, frame.f_lineno or 0
+    place = f"{os.path.basename(path)}:{number} in {frame.f_code.co_name}"
+    line = linecache.getline(path, number).strip()[:120]
+    return f"{place}: {line}" if line else place
+
+
+def foreign_frames(frames: Iterable[FrameType]) -> list[FrameType]:
+    """Return the frames that belong neither to flowctl nor to the standard library."""
+    found = []
+    for frame in frames:
+        path = frame.f_code.co_filename
+        is_standard = path.startswith(_STANDARD) and not is_installed(frame)
+        is_generated = path.startswith(("<frozen", "<string>"))
+        if not (is_ours(path) or "flowctl/portable/" in path or is_standard or is_generated):
+            found.append(frame)
+    return found
+
+
+def is_installed(frame: FrameType) -> bool:
+    """Return whether a frame belongs to an installed package."""
+    return "-packages/" in frame.f_code.co_filename
 
 
 def failure_of(error: BaseException) -> dict[str, Any]:

@@ -1,20 +1,21 @@
-"""Finds the line of code that blocks the event loop of many calls, and reports it to the worker."""
+"""Reports to the worker the line that blocks the event loop of many calls, and the lines of long calls."""
 
 from __future__ import annotations
 
 import asyncio
 import collections
 import inspect
-import linecache
-import os
 import threading
 import time
-from collections.abc import Callable, Sized
+from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
 
 from .call_threads import frame_of
-from .failures import frames_of_call, is_ours
+from .event_loop import suspended_frames
+from .failures import describe_line, foreign_frames, frames_of_call, is_installed, line_of_call
+from .interrupts import LINE_INTERVAL
+from .running_call import RunningCall
 from .values import encode
 from .wire import BLOCKED, Wire
 
@@ -22,7 +23,6 @@ INTERVAL = 0.1
 """Seconds that the loop has to answer."""
 TOLERATED, PERIOD = 0.5, 3.0
 """The loop is reported when it was blocked for the first number of seconds within the second."""
-_STANDARD = os.path.dirname(os.__file__) + os.sep
 _ASYNC = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
@@ -33,7 +33,7 @@ class LoopWatch:
         self,
         wire: Wire,
         loop: asyncio.AbstractEventLoop,
-        calls: Sized,
+        calls: dict[str, RunningCall],
         on_block: Callable[[float], None],
     ) -> None:
         self._wire, self._loop, self._calls, self._on_block = wire, loop, calls, on_block
@@ -41,6 +41,7 @@ class LoopWatch:
         self._has_answered, self._probed_at = True, 0.0
         self._blocks: list[tuple[float, float, str]] = []
         """End, seconds and place of each block that was not reported."""
+        self._lines_due = 0.0
 
     def wake(self) -> None:
         """Watch the loop: a call was added."""
@@ -54,6 +55,7 @@ class LoopWatch:
                 self._has_calls.clear()
                 while self._calls:
                     self._check()
+                    self._report_lines()
 
     def _check(self) -> None:
         began = time.monotonic()
@@ -64,8 +66,34 @@ class LoopWatch:
         if not self._has_answered:
             frame = blocking_frame(frame_of(threading.main_thread().ident or 0))
             if frame:
-                self._add_block(began, _place(frame))
+                self._add_block(began, describe_line(frame))
                 self._on_block(time.monotonic() - self._probed_at)
+
+    def _report_lines(self) -> None:
+        """Report where the oldest call of each task is, if it is long."""
+        now = time.perf_counter()
+        if now < self._lines_due:
+            return
+        self._lines_due = now + LINE_INTERVAL
+        oldest: dict[str, RunningCall] = {}
+        for call in list(self._calls.values()):
+            if now - call.started < LINE_INTERVAL:
+                break
+            oldest.setdefault(call.head["task"], call)
+        for call in oldest.values():
+            head = encode({"id": call.head["id"], "place": self._line_of(call)})
+            # With the ID of a call that the worker has ended, the frame would mean a blocked loop.
+            with self._wire.lock:
+                if not (call.has_ended or call.error):
+                    self._wire.send(BLOCKED, head)
+
+    def _line_of(self, call: RunningCall) -> str:
+        task = call.task
+        if task is None:
+            return line_of_call(frames_of_call(frame_of(call.thread)))
+        if asyncio.current_task(self._loop) is task:
+            return line_of_call(frames_of_call(frame_of(threading.main_thread().ident or 0)))
+        return line_of_call(list(suspended_frames(task))[::-1])
 
     def _add_block(self, began: float, place: str) -> None:
         now = time.monotonic()  # much later if code in C has kept the interpreter
@@ -81,20 +109,7 @@ class LoopWatch:
 
 def blocking_frame(innermost: FrameType | None) -> FrameType | None:
     """Return the innermost frame of the user's code in a stack; of an installed package, its innermost coroutine."""
-    coroutine = None
-    for frame in frames_of_call(innermost):
-        path = frame.f_code.co_filename
-        if not (
-            is_ours(path) or path.startswith(("<frozen", "<string>")) or "flowctl/portable/" in path
-        ):
-            if "-packages/" in path:
-                coroutine = coroutine or (frame if frame.f_code.co_flags & _ASYNC else None)
-            elif not path.startswith(_STANDARD):
-                return frame
-    return coroutine
-
-
-def _place(frame: FrameType) -> str:
-    path, number = frame.f_code.co_filename, frame.f_lineno
-    line = linecache.getline(path, number).strip()[:120]
-    return f"{os.path.basename(path)}:{number} in {frame.f_code.co_name}" + f": {line}" * bool(line)
+    frames = foreign_frames(frames_of_call(innermost))
+    own = [frame for frame in frames if not is_installed(frame)]
+    coroutines = [frame for frame in frames if frame.f_code.co_flags & _ASYNC]
+    return next(iter(own or coroutines), None)

@@ -35,7 +35,10 @@ class Wire:
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
         self._socket, self._permits = connection, permits
         self._buffer, self._sending = bytearray(), False
-        self._lock = threading.RLock()
+        self.lock = threading.RLock()
+        """While a thread holds it, no other sends a frame."""
+        self.received = 0
+        """The number of frames that `receive` has returned."""
         self._waiting: collections.deque[tuple[bytes, list[int]]] = collections.deque()
         self.streams: dict[str, Callable[[], None]] = {}
         """What a CREDIT frame calls, by the ID of a running call."""
@@ -80,6 +83,7 @@ class Wire:
         about = scan(buffer[_FIXED:start].decode(), 0)[0]
         payload = bytes(buffer[start:end])
         del buffer[:end]
+        self.received += 1
         return kind, about, payload
 
     def read_credits(self) -> None:
@@ -112,7 +116,7 @@ class Wire:
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Send a frame whose head is a JSON text; ends the process when the worker is gone."""
         about = head.encode("utf-8", "replace")  # half a surrogate is not JSON, escaped or not
-        with self._lock:
+        with self.lock:
             self._waiting.append((FRAME.pack(kind, len(about), len(body)) + about + body, []))
             if not self._sending:  # else a signal handler prints while a frame is being sent
                 self._drain()

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 
 import msgspec
 
 from agentd.machine.inputs import WorkerReport
+from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
-from flowctl.model.cluster.fleet import BLOCKED_LOOP
+from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL, CallReport, LongCall
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from flowctl.system.files import write_atomically
@@ -24,6 +26,7 @@ log = logging.getLogger(__name__)
 WAITS_FOR_GPUS = "an executor waits for a GPU that another one still uses"
 REPEAT = 1.9
 """Seconds after which an unchanged status is written again, as a heartbeat."""
+_MOST_LONG_CALLS = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +48,7 @@ class WorkerSnapshot:
     starting_pids: tuple[int, ...] = ()
     blocked_at: str = ""
     """The line that recently blocked the event loop of an executor with many calls."""
+    long_calls: tuple[LongCall, ...] = ()
 
 
 def snapshot(
@@ -57,7 +61,9 @@ def snapshot(
 ) -> WorkerSnapshot:
     """Return the present state of a worker with these executors and this assignment."""
     pools = (pool, *canaries)
-    processes = [executor.process for side in pools for executor in side]
+    executors = [executor for side in pools for executor in side]
+    processes = [executor.process for executor in executors]
+    running = (call for executor in executors for call in executor.running_calls())
     return WorkerSnapshot(
         serving=len(pool.serving_executors()),
         busy=sum(map(Pool.count_running, pools)),
@@ -67,11 +73,36 @@ def snapshot(
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
         blocked_at=next((e.process.blocked_at for e in pool if now < e.process.blocked_until), ""),
+        long_calls=_long_calls(running, now),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
         at=now,
     )
+
+
+def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ...]:
+    """Return the long call of each socket that has not moved for the longest time."""
+    long = [call for call in running if now - call.started >= LONG_CALL]
+    found: dict[str, LongCall] = {}
+    for call in sorted(long, key=lambda call: _moved_at(call, now)):
+        socket = call.route.socket.name
+        if socket not in found and call.started_at:
+            found[socket] = LongCall(
+                id=call.message.id,
+                socket=socket,
+                since=call.started_at + timedelta(seconds=int(_moved_at(call, now) - call.started)),
+                line=call.line,
+                is_stream=call.stream is not None,
+            )
+    return tuple(found.values())[:_MOST_LONG_CALLS]
+
+
+def _moved_at(call: ActiveCall, now: float) -> float:
+    if call.stream is None:
+        return call.started
+    # The consumers that a stream waits for are judged themselves.
+    return now if call.stream.is_waiting else max(call.started, call.stream.moved_at)
 
 
 def is_paused(assignment: Assignment | None) -> bool:
@@ -162,6 +193,11 @@ class StatusReporter:
                 canary=canary[0],
                 canary_error=canary[1],
                 is_idle=self.is_idle,
+                call_report=CallReport(
+                    ended=self._calls,
+                    long_calls=view.long_calls,
+                    waits_for_queue=bool(self._full or self._long),
+                ),
             ),
         )
 

@@ -58,3 +58,18 @@ def test_too_many_calls_are_probed(calls: Store, monkeypatch: pytest.MonkeyPatch
     assert 15 < sum(n < 300 for n in numbers) < 45
     assert 180 < sample.total < 300
     assert calls.call_samples.draw(FAILED, 100, "KeyError").total == 30  # by the index of failures
+
+
+@pytest.mark.quick
+def test_the_longest_call_is_a_successful_one_of_the_same_socket(calls: Store) -> None:
+    calls.traffic.recorder.commit(
+        [
+            finished_commit("a", socket="parse.other", duration=70.0),
+            finished_commit("b", socket="parse.other", duration=20.0),
+            finished_commit("c", socket="parse.rows", duration=900.0, status=CallStatus.CANCELLED),
+            finished_commit("d", socket="parse.new", status=CallStatus.FAILED),
+            finished_commit("e", socket="parse.new", network="other", duration=30.0),
+        ]
+    )
+    found = [calls.call_samples.longest("shop", f"parse.{own}") for own in ("other", "rows", "new")]
+    assert found == [70.0, 0.0, None]

@@ -66,6 +66,7 @@ def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     workers = released.fleet.workers()
     assert {worker.executors for worker in workers} == {1, 3}
     assert {(worker.generation, worker.requested_restarts) for worker in workers} == {(-1, -1)}
+    assert {worker.call_report for worker in workers} == {None}
 
 
 @pytest.mark.quick

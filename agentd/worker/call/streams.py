@@ -85,6 +85,8 @@ class Stream:
         self.send_credit: Callable[[], None] = lambda: None
         self.waited = 0.0
         """Seconds for which its executor had no credit, except since `_waits_since`."""
+        self.moved_at = 0.0
+        """When it last yielded a value or got a credit, in monotonic seconds."""
         self._portions, self._waits_since = 0, 0.0
 
     @property
@@ -109,6 +111,7 @@ class Stream:
             self.is_announced = False
         self.values.append(StreamValue(value, self.added, ends_portion))
         self.added += 1
+        self.moved_at = now
         if ends_portion:
             self._portions, self._waits_since = self._portions + 1, now
         if self.announce and not self.is_announced:
@@ -136,6 +139,7 @@ class Stream:
         """Let the executor send so many further portions."""
         if self.is_waiting:
             self.waited += now - self._waits_since
+            self.moved_at = now
         self._portions -= portions
         for _ in range(portions):
             self.send_credit()

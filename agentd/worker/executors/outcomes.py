@@ -28,6 +28,8 @@ log = logging.getLogger("call")
 
 _OUTPUT = 256
 """Overhead of an output in bytes."""
+_LINE = 250
+"""Maximum characters that describe a line of code."""
 
 
 def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None:
@@ -50,6 +52,8 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
         index = frame.head.get("member", -1)
         item = item.members[int(index)] if index in range(len(item.members)) else item
         item.emitted.take(_emission(item, frame, clock))
+    elif frame.kind is Kind.BLOCKED:
+        item.line = item.mask.hide(_clean(frame.head.get("place")))[:_LINE]
     elif frame.kind is Kind.DONE:
         return from_done_frame(item, frame, clock)
     elif frame.kind is Kind.FAILED:

@@ -16,6 +16,8 @@ AGENT_LEVEL = 3
 """What agents report as `level`; programs of 0.5.0 give an agent with a lower one only some processors."""
 BLOCKED_LOOP = "the event loop is blocked at "
 """Begins the `reason` of a worker; the line of code follows."""
+LONG_CALL = 5.0
+"""Seconds from which a worker names a running call."""
 
 
 class Resources(Struct, frozen=True, kw_only=True):
@@ -105,6 +107,30 @@ class Deployment(Record, frozen=True, kw_only=True):
     """The `version` of the processor that its error concerns; -1 without one."""
 
 
+class LongCall(Struct, frozen=True, kw_only=True):
+    """A call that has been running for some seconds."""
+
+    id: str
+    socket: str
+    """`processor.socket`."""
+    since: datetime
+    """When it started; for a stream, when it last moved."""
+    line: str = ""
+    """Where its function is; empty if that is unknown."""
+    is_stream: bool = False
+
+
+class CallReport(Struct, frozen=True, kw_only=True):
+    """What shows whether the calls of a worker move."""
+
+    ended: int = 0
+    """The number of attempts that have ended since its process started."""
+    long_calls: tuple[LongCall, ...] = ()
+    """For each socket, the one that has not moved for the longest time."""
+    waits_for_queue: bool = False
+    """Whether its outputs wait for the consumer of a full queue."""
+
+
 class Worker(Record, frozen=True, kw_only=True):
     """The process that serves one deployment. `name` is `<agent>.<network>.<processor>.worker.<n>`."""
 
@@ -130,6 +156,8 @@ class Worker(Record, frozen=True, kw_only=True):
     """The generation of the processor that its executors run; -1 if it is unknown."""
     requested_restarts: int = -1
     """The `restarts` of the processor when it was started."""
+    call_report: CallReport | None = None
+    """None without a process, and from programs of 0.5.0."""
 
     @property
     def short_commit(self) -> str:

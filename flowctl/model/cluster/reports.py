@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.model.cluster.charts import Traffic
-from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.fleet import CallReport, Resources
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, WorkerStatus
 
@@ -52,6 +52,7 @@ class WorkerBeat(Struct, frozen=True, kw_only=True):
     canary: str = ""
     """The rollout whose canary it has loaded, or cannot run because of `canary_error`."""
     canary_error: str = ""
+    call_report: CallReport | None = None
 
 
 class Confirmation(Struct, frozen=True, kw_only=True):

@@ -29,11 +29,32 @@ MOST_READ = 100_000
 """Rows that one sample examines."""
 _PROBES = 2_000
 """Rows in one statement."""
+_LATEST = 10_000
+_IS_LONG = "duration > 10 AND status = 'finished'"
+"""The condition of the index `call_long`."""
 _NAMES = tuple(name for name in SampledCall.__struct_fields__ if name != "input")
 
 
 class CallSamples(Repository):
     """Draws calls at random; the same records give the same sample."""
+
+    @reading
+    def longest(self, network: str, socket: str) -> float | None:
+        """Return the seconds of the longest successful call of `processor.socket`; 0 if none took over 10.
+
+        Return None if it has no such long call, and no short one among the latest of its processor.
+        """
+        own = CallRow.network == network, CallRow.socket == socket
+        long = CallRow.select(fn.MAX(CallRow.duration)).where(*own, SQL(_IS_LONG))
+        if seconds := self.database.rows(long)[0][0]:
+            return float(seconds)
+        latest = CallRow.select(CallRow.network, CallRow.socket, CallRow.status).where(
+            CallRow.processor == socket.partition(".")[0]
+        )
+        latest = latest.order_by(CallRow.at.desc()).limit(_LATEST)
+        is_short = (latest.c.network == network) & (latest.c.socket == socket)
+        short = latest.select_from(SQL("1")).where(is_short, latest.c.status == "finished")
+        return 0.0 if self.database.rows(short.limit(1)) else None
 
     def draw(self, which: CallFilter, size: int, exception: str = "") -> CallSample:
         """Return up to `size` of the calls that match a filter and raised an exception, in random order.
