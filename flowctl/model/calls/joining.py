@@ -190,7 +190,8 @@ class Gathering(Struct, frozen=True, kw_only=True):
     key: str
     """The plug and the call that scattered, separated by a colon."""
     arrived: int
-    total: int
+    total: int | None
+    """None until the stream that yields the values has ended."""
     oldest_at: datetime
 
 

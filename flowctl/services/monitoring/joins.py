@@ -129,13 +129,16 @@ def _row(
 
 
 def _gather(socket: Socket, found: Gathering) -> JoinRow:
+    missing = "the end of the stream"
+    if found.total is not None:
+        missing = f"{found.total - found.arrived:,} of {found.total:,}"
     return JoinRow(
         network=socket.network,
         socket=socket.name,
         rule="gather",
         key=found.key,
         waiting={"values": found.arrived},
-        missing=(f"{found.total - found.arrived:,} of {found.total:,}",),
+        missing=(missing,),
         oldest_at=found.oldest_at,
     )
 

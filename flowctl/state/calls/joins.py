@@ -31,7 +31,8 @@ from flowctl.model.calls.joining import (
     Slot,
     WaitingValues,
 )
-from flowctl.model.calls.messages import UNKNOWN_TOTAL, Outgoing
+from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
+from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import gathers
@@ -192,9 +193,14 @@ class Joins(Repository):
         if not rows:
             return None
         message, at = rows[0]
-        own = [gather.total for gather in message.gathers if key.endswith(f":{gather.call_id}")]
-        total = total or max(own, default=0)  # earlier releases do not store it
-        total = arrived + 1 if total == UNKNOWN_TOTAL else total  # at least the end is missing
+        own = [gather for gather in message.gathers if key.endswith(f":{gather.call_id}")]
+        # Earlier releases do not store it.
+        total = total or max((gather.total for gather in own), default=0)
+        if total == UNKNOWN_TOTAL:
+            return Gathering(socket=socket, key=key, arrived=arrived, total=None, oldest_at=at)
+        if any(_is_of_stream(message, ticket) for ticket in own):  # its end has the last position
+            arrived = max(0, arrived - 1)
+            total -= 1
         return Gathering(
             socket=socket, key=key, arrived=arrived, total=max(arrived, total), oldest_at=at
         )
@@ -204,6 +210,13 @@ class Joins(Repository):
         """Return the waiting values of one join, oldest first."""
         where, order = exactly(SlotRow, socket=socket, key=key), (SlotRow.seq,)
         return load(self.database, Slot, SlotRow, *where, order=order, limit=limit)
+
+
+def _is_of_stream(message: Message, ticket: Gather) -> bool:
+    """Return whether a message with this ticket is a value of a stream, or its end."""
+    is_surplus = message.content_type == ABSENT and reason_of(message) is Reason.SURPLUS
+    is_last = ticket.index == ticket.total - 1 and not ticket.branches
+    return ticket.total == UNKNOWN_TOTAL or (is_surplus and is_last)
 
 
 def _inside(table: Any, network: str, socket: str) -> list[Any]:
