@@ -209,10 +209,12 @@ class ScheduleRow(Struct, frozen=True):
     """None if the schedule has ended, or the processor is requested to stop."""
     served: bool = True
     """Whether its processor is requested to run."""
+    is_overdue: bool = False
+    """Whether its last due time has passed, and no scheduler has processed it."""
 
     @property
     def status(self) -> str:
-        """`running`, `paused`, `stopped` or `done`.
+        """`running`, `overdue`, `paused`, `stopped`, `missed` or `done`.
 
         >>> ScheduleRow("a.b", "shop", Schedule(every=5, paused=True), None, None).status
         'paused'
@@ -221,7 +223,11 @@ class ScheduleRow(Struct, frozen=True):
             return "paused"
         if not self.served:
             return "stopped"
-        return "running" if self.next else "done"
+        if self.is_overdue:
+            return "overdue"
+        if self.next:
+            return "running"
+        return "missed" if self.schedule.at and self.last is None else "done"
 
     @property
     def outlook(self) -> str:
@@ -230,6 +236,8 @@ class ScheduleRow(Struct, frozen=True):
         >>> ScheduleRow("a.b", "shop", Schedule(every=5, paused=True), None, None).outlook
         'the schedule of a.b is paused; flowctl schedule resume a.b'
         """
+        if self.is_overdue:
+            return f"{self.name}: its call at {clock_time(self.next, 'seconds')} is overdue"
         if self.next:
             return f"{self.name}: next call at {clock_time(self.next, 'seconds')}"
         if self.schedule.paused:

@@ -46,6 +46,7 @@ STATUS_TONES: dict[str, Tone] = {
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
     **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn", "partial"), Tone.WARN),
+    **dict.fromkeys(("overdue", "missed"), Tone.WARN),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),
     **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }

@@ -43,8 +43,11 @@ def _row(control: Control, socket: Socket, schedule: Schedule, goes_on: bool) ->
     anchor = max(last, socket.timed_at) if last else socket.timed_at
     fires = goes_on and not schedule.paused
     due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
+    if fires and due is None:
+        due = next_due(schedule, anchor)  # its last time has passed, but was not processed
+    is_overdue = due is not None and due <= now
     ran = control.store.scheduling.last_fire(socket.queue, called=True)
-    return ScheduleRow(socket.name, socket.network, schedule, ran, due, goes_on)
+    return ScheduleRow(socket.name, socket.network, schedule, ran, due, goes_on, is_overdue)
 
 
 def put(

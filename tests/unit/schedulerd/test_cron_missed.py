@@ -91,3 +91,18 @@ def test_a_schedule_that_is_too_fast_does_not_fill_the_events(control, clock, de
         clock.pass_(0.1)
         assert leader.fire(clock.now()) == 1
     assert notes(control) == []
+
+
+@pytest.mark.parametrize(("catchup", "end"), [(Catchup.ONCE, "done"), (Catchup.SKIP, "missed")])
+def test_a_single_time_is_done_only_when_it_was_called(control, clock, declare, lead, catchup, end):
+    def status():
+        return schedules.list_schedules(control)[0].status
+
+    at = (clock.now() + timedelta(hours=1)).isoformat()
+    declare(parse={"sockets": tick(at=at, catchup=catchup)})
+    lead().fire(clock.now())
+    assert status() == "running"
+    clock.pass_(7200)
+    assert status() == "overdue"
+    lead().fire(clock.now())
+    assert status() == end
