@@ -55,17 +55,17 @@ def line(progress: Progress, seconds: float) -> str:
     """Return progress as one line.
 
     >>> from flowctl.model.calls.call_queries import RunCount
-    >>> count = RunCount(calls=5, outputs=9, failed=1, running=2, waiting=0)
-    >>> line(Progress(count=count, seeds=1, sentence=""), 3)
+    >>> count = RunCount(calls=5, outputs=9, failed=1, running=0, waiting=0)
+    >>> line(Progress(count=count, seeds=1, sentence="", busy=2), 3)
     '[###############...............]  5 of 10 calls, 2 running, 1 failed  3s'
     """
     count = progress.count
-    if not count.calls and not count.running:
+    if not count.calls and not progress.running:
         return f"{progress.sentence}  {duration(seconds)}"
     done = min(_WIDTH, _WIDTH * count.calls // max(1, progress.expected))
     bar = "#" * done + "." * (_WIDTH - done)
     failed = f", {count.failed:,} failed" if count.failed else ""
     return (
         f"[{bar}]  {count.calls:,} of {progress.expected:,} calls, "
-        f"{count.running:,} running{failed}  {duration(seconds)}"
+        f"{progress.running:,} running{failed}  {duration(seconds)}"
     )

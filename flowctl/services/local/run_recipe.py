@@ -72,6 +72,13 @@ class Progress(Struct, frozen=True, kw_only=True):
     seeds: int
     sentence: str
     """What it waits for before the first call."""
+    busy: int = 0
+    """Calls that the workers last reported as running; records show only those that take over a second."""
+
+    @property
+    def running(self) -> int:
+        """The number of calls that run now."""
+        return min(self.busy, self.expected - self.count.calls)
 
     @property
     def expected(self) -> int:
@@ -278,8 +285,9 @@ def _await_end_of_run(
     def look() -> waiting.ConditionState:
         count = control.store.traffic.calls.run_count(run_id)
         last[:] = [count]
-        sentence = _describe_run(control, spec, count)
-        on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
+        busy = sum(worker.busy for worker in control.store.fleet.workers(spec.name))
+        sentence = _describe_run(control, spec, count, busy)
+        on_progress(Progress(count=count, seeds=seeds, sentence=sentence, busy=busy))
         state = waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
         return state if state.done or count.running else _with_consumers(control, spec, state)
 
@@ -306,7 +314,7 @@ def _with_consumers(
     return next((item for item in found if item.is_blocked), state)
 
 
-def _describe_run(control: Control, spec: NetworkSpec, count: RunCount) -> str:
+def _describe_run(control: Control, spec: NetworkSpec, count: RunCount, busy: int) -> str:
     """Return the state of a run; raise an error if a processor cannot run."""
     found = control.store.flows.processors(spec.name)
     for processor in found:
@@ -314,7 +322,7 @@ def _describe_run(control: Control, spec: NetworkSpec, count: RunCount) -> str:
     slow = [item for item in found if item.status is not ProcessorStatus.RUNNING]
     if slow and not count.calls:
         return f"{slow[0].name} is {slow[0].status}"
-    return f"{count.calls} calls ended, {count.running} running"
+    return f"{count.calls} calls ended, {busy} running"
 
 
 def read_results(
