@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -32,6 +33,16 @@ def agent_folder(paths: Paths, agent: str) -> Path:
 def agent_lock(folder: Path) -> Path:
     """Return the file that the agent with this folder keeps locked while it runs."""
     return folder.with_name(f"{folder.name}.lock")
+
+
+def is_locked(file: Path) -> bool:
+    """Return whether a process holds the lock of a file, or that cannot be tested."""
+    try:
+        with file.open("rb") as stream:
+            fcntl.flock(stream, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError)
+    return False
 
 
 def agent_heartbeat(folder: Path) -> Path:

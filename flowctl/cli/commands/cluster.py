@@ -19,11 +19,12 @@ from flowctl.cli.frame.output import print_message, show_object
 from flowctl.cli.frame.parameters import Interrupt
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
+from flowctl.config.paths import Paths
 from flowctl.errors import FlowError, Refused
 from flowctl.model.states import Desired
 from flowctl.model.synonyms import option
 from flowctl.render.basics.table import builtin
-from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.hosts import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
@@ -177,13 +178,29 @@ def _stop_processes(
 ) -> list[local_daemons.Member]:
     """Stop these daemons, then the workers without an agent; return the processes that were killed."""
     paths, clock = session.settings.paths, SystemClock()
+    has_crashed = _has_crashed(paths)
     report = (lambda: None) if force else _reporter(session, members, remedy)
     killed = local_daemons.stop(paths, members, clock, force=force, on_wait=report)
     workers = orphaned_workers.find(paths)
     after = "" if force else f" after its calls; to interrupt, {remedy}"
     for worker in workers:
         print_message(session.flags, f"worker {worker.name} has no agent; stopping it{after}")
-    return killed + orphaned_workers.stop(workers, clock, force=force)
+    killed += orphaned_workers.stop(workers, clock, force=force)
+    if workers or killed or has_crashed:
+        _record_stop(session)
+    return killed
+
+
+def _has_crashed(paths: Paths) -> bool:
+    """Return whether an agent that `flowctl up` started has ended without `flowctl down`."""
+    recorded = local_daemons.recorded_daemons(paths)
+    return any(item.program == "agentd" and not local_daemons.is_alive(item) for item in recorded)
+
+
+def _record_stop(session: Session) -> None:
+    # Daemons stop without their database, too.
+    with contextlib.suppress(FlowError), session.control() as control:
+        ended_agents.record_stop(control)
 
 
 def _stop(session: Session, members: list[local_daemons.Member]) -> None:
@@ -210,6 +227,8 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
     if workers := orphaned_workers.find(paths):
         running.append(f"{plural(len(workers), 'worker')} without an agent")
     if not running:
+        if _has_crashed(paths):
+            _record_stop(session)
         with contextlib.suppress(OSError):  # the home may not exist
             local_daemons.record_file(paths).unlink()
         print_message(session.flags, "no daemons are running")

@@ -5,7 +5,6 @@ A worker outlives its agent by minutes, so that a restart of the agent interrupt
 
 from __future__ import annotations
 
-import fcntl
 import signal
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,7 +12,7 @@ from urllib.parse import unquote
 
 from flowctl.clock import Clock
 from flowctl.config.paths import Paths
-from flowctl.process.workers import CUT_SIGNAL, agent_lock, running_workers
+from flowctl.process.workers import CUT_SIGNAL, agent_lock, is_locked, running_workers
 from flowctl.services.hosts import local_daemons
 from flowctl.services.hosts.local_daemons import Member
 
@@ -24,21 +23,12 @@ def find(paths: Paths) -> dict[Member, Path]:
     for worker in running_workers():
         folder = worker.assignment.parent
         is_ours = folder.is_absolute() and folder.parent.resolve() == paths.run.resolve()
-        if is_ours and not _is_locked(agent_lock(folder)):
+        if is_ours and not is_locked(agent_lock(folder)):
             name = unquote(worker.assignment.stem)
             started = local_daemons.start_of(worker.pid)
             member = Member(name=name, program="worker", pid=worker.pid, started=started, log="")
             found[member] = worker.assignment.with_suffix(".status")
     return found
-
-
-def _is_locked(file: Path) -> bool:
-    try:
-        with file.open("rb") as stream:
-            fcntl.flock(stream, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except OSError as error:
-        return not isinstance(error, FileNotFoundError)
-    return False
 
 
 def stop(workers: Mapping[Member, Path], clock: Clock, *, force: bool) -> list[Member]:
