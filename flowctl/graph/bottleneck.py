@@ -66,6 +66,8 @@ class Limit(Struct, frozen=True, kw_only=True):
     enough: bool = False
     """Whether its concurrency suffices for new calls, so that at most a backlog remains."""
     has_backlog: bool = True
+    is_measured: bool = True
+    """Whether calls have ended recently; otherwise it is unknown which concurrency it needs."""
     idle: bool = False
     """Whether executors are idle although many calls wait."""
     rated: bool = False
@@ -74,7 +76,7 @@ class Limit(Struct, frozen=True, kw_only=True):
     @property
     def advice(self) -> str:
         """A recommendation in a few words; empty if concurrency does not help."""
-        if self.stuck:
+        if self.stuck or (self.has_backlog and not self.is_measured):
             return ""
         if self.rated:
             return "a higher concurrency would not help: raise its rate"
@@ -159,7 +161,7 @@ def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     reason = f"{busy} busy, {gets}, can do {able}{held}"
     return Limit(
         processor=stage.name, reason=reason, concurrency=needed,
-        enough=needed == stage.concurrency, has_backlog=stage.depth > 0,
+        enough=needed == stage.concurrency, has_backlog=stage.depth > 0, is_measured=stage.done > 0,
     )  # fmt: skip
 
 

@@ -12,7 +12,7 @@ from unicodedata import category, east_asian_width
 
 from flowctl.graph.bottleneck import BUSY
 from flowctl.graph.labels import amount, cut, first_fit, rate, span
-from flowctl.graph.live import SILENT, ProcessorLive
+from flowctl.graph.live import SILENT, STALLED, ProcessorLive
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import JOIN, Wait
 from flowctl.model.cluster.evidence import Side, Sides
@@ -71,6 +71,7 @@ _STATES = {
     "stopping": Fact("■", ("stopping",), Role.WARN),
     "stopped": Fact("■", ("stopped",), Role.DIM),
     SILENT: Fact("✗", ("agent is silent", "no agent", "silent"), Role.BAD),
+    STALLED: Fact("✗", ("stalled",), Role.BAD),
     "error": Fact("✗", ("cannot start", "error"), Role.BAD),
 }
 
@@ -94,6 +95,8 @@ def state(numbers: ProcessorLive) -> Fact:
 
 def without_rate(numbers: ProcessorLive) -> str:
     """Return what a processor does if no call has ended recently."""
+    if numbers.status == STALLED:
+        return "no call ends"
     return "working" if numbers.utilisation else "idle"
 
 

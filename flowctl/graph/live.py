@@ -16,6 +16,8 @@ from flowctl.planning import rates
 
 SILENT = "silent"
 """The status of a processor whose agents send no heartbeats."""
+STALLED = "stalled"
+"""The status of a processor whose work does not complete."""
 
 
 class PlugLive(Struct, frozen=True, kw_only=True):

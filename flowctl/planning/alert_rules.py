@@ -27,6 +27,8 @@ from flowctl.text.formatting import count, duration, number_of, plural
 
 FILE = "alerts.toml"
 SEVERITIES = ("warning", "critical")
+NO_PROGRESS = "no-progress"
+"""The rule whose alerts are problems of the cluster, as those of its checks are."""
 
 DEFAULTS = (
     Rule(name="dead-letters", kind="queue", metric="dead", above=0),
@@ -36,6 +38,8 @@ DEFAULTS = (
     Rule(name="no-worker", kind="processor", metric="running", below=1, hold=30,
          severity="critical"),
     Rule(name="failing", kind="processor", metric="failures", above=10),
+    Rule(name=NO_PROGRESS, kind="processor", metric="stalled", above=0, quiet=0,
+         severity="critical"),
     Rule(name="host-cpu", kind="agent", metric="cpu", above=95, hold=300),
     Rule(name="host-memory", kind="agent", metric="memory", above=95, hold=60),
     Rule(name="host-disk", kind="agent", metric="disk", above=95, hold=60, severity="critical"),

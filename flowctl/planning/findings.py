@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import IncompleteJoins
+from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.networks.flow import Processor
@@ -21,7 +22,8 @@ from flowctl.planning.health import progress
 from flowctl.text.formatting import age, duration, plural
 
 DEAD_LETTERS = "dead letters"
-"""The name of the check."""
+PROGRESS = "progress"
+"""The names of checks."""
 WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
 NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
@@ -195,6 +197,17 @@ def undesired_state(processor: Processor) -> Finding | None:
     text = "\n".join((text, *processor.error.splitlines()[1:]))
     remedy = f"flowctl show processor {processor.network}/{processor.name}"
     return about(processor, text, remedy, Severity.ERROR)
+
+
+def stalled(alert: Alert, call: str = "") -> Finding:
+    """Return the finding for the alert about a stalled processor; `call` is the one that it names."""
+    remedy = f"flowctl logs {alert.object}, then flowctl restart {alert.object}"
+    if call:
+        remedy = f"flowctl cancel {call} ends it; a `timeout` ends such calls in future"
+    return Finding(
+        PROGRESS, Severity.ERROR, alert.sentence, remedy,
+        kind="processor", name=alert.object, network=alert.network, processor=alert.object,
+    )  # fmt: skip
 
 
 def failed_deployment(deployment: Deployment) -> Finding:

@@ -32,7 +32,7 @@ class ReportedAlert(Struct, frozen=True, kw_only=True):
     began_at: datetime
     ended_at: datetime | None
     begins: int
-    """How often it began since the last message."""
+    """How often it began since the last message; 0 in a reminder."""
 
 
 class AlertMessage(Struct, frozen=True):
@@ -88,11 +88,12 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
         key = (alert.rule, alert.kind, alert.network, alert.object)
         # Further lines are tracebacks. Passwords are removed before the cut, which could hide what marks them.
         text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), _LONGEST_LINE)
+        has_begun = not (change.has_ended or change.is_reminder)
         found[key] = ReportedAlert(
             status="ended" if change.has_ended else "began", rule=alert.rule,
             severity=alert.severity, kind=alert.kind, network=alert.network, object=alert.object,
             text=text, began_at=alert.at, ended_at=change.at if change.has_ended else None,
-            begins=(found[key].begins if key in found else 0) + (not change.has_ended),
+            begins=(found[key].begins if key in found else 0) + has_begun,
         )  # fmt: skip
     return found.values()
 
@@ -103,7 +104,9 @@ def _place(alert: ReportedAlert) -> str:
 
 
 def _verb(alert: ReportedAlert) -> str:
-    return "began and ended" if alert.ended_at and alert.begins else alert.status
+    if alert.ended_at:
+        return "began and ended" if alert.begins else "ended"
+    return "began" if alert.begins else "continued"
 
 
 def _summary(alerts: Sequence[ReportedAlert]) -> str:

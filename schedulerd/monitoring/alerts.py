@@ -37,6 +37,8 @@ from flowctl.services.maintenance.certificates import Certificate
 from flowctl.services.monitoring import alerts, blocked_messages, checks
 from schedulerd.flow_cache import CachedFlows
 from schedulerd.monitoring.event_adaptors import Adaptors
+from schedulerd.monitoring.reminders import Reminders
+from schedulerd.monitoring.stalls import StallMeter
 from schedulerd.monitoring.stats import agent_values
 from schedulerd.snapshot import Snapshot, SnapshotReader
 
@@ -72,6 +74,8 @@ class AlertMonitor:
         self._certificates: dict[str, Certificate] = {}
         self._certificates_read_at = -inf
         self._began = inf
+        self._stalls = StallMeter(control)
+        self._reminders = Reminders()
 
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
@@ -80,7 +84,11 @@ class AlertMonitor:
         moment = self._control.clock.monotonic()
         seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
         report = self._control.store.scheduling.extensions()
-        described = dict(self._canaries(seen, now)) | extension_readings(report, seen.fleet.agents)
+        described = {
+            **dict(self._canaries(seen, now)),
+            **extension_readings(report, seen.fleet.agents),
+            **self._stalls.read(seen, raised.values(), now),
+        }
         readings = self._readings(seen, failures, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
         self._began = min(self._began, moment)
@@ -95,9 +103,19 @@ class AlertMonitor:
             self._control.store.alerts.change(new, over, term=self._term)
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
-        if reworded := list(_with_new_sentences(rules, raised.values(), texts)):
-            self._control.store.alerts.reword(reworded, term=self._term)
+        self._update(rules, list(raised.values()), readings, texts, now)
         return len(new) + len(over)
+
+    def _update(
+        self, rules: Mapping[str, Rule], active: Sequence[Alert], readings: Readings, texts: Texts,
+        now: datetime,
+    ) -> None:  # fmt: skip
+        """Store the present text of active alerts, and the reminders that are due."""
+        present = [_with_present_sentence(rules[alert.rule], alert, texts) for alert in active]
+        present, due = self._reminders.check(rules, present, readings, now)
+        changed = [new for old, new in zip(active, present, strict=True) if new != old]
+        if changed or due:
+            self._control.store.alerts.reword(changed, due, term=self._term)
 
     def _readings(
         self, seen: Snapshot, failures: Failures, now: datetime, moment: float
@@ -331,14 +349,9 @@ def _alert(rule: Rule, key: Key, value: float, now: datetime, texts: Texts) -> A
     )  # fmt: skip
 
 
-def _with_new_sentences(
-    rules: Mapping[str, Rule], active: Iterable[Alert], texts: Texts
-) -> Iterator[Alert]:
-    """Yield the alerts whose finding or cause has changed, each with its present sentence."""
-    for alert in active:
-        rule = rules[alert.rule]
-        text = texts.get((alert.kind, alert.network, alert.object, rule.metric), "")
-        present = sentence(rule, alert.network, alert.object, alert.value, text)
-        # An alert that outlasts its finding is about to be cleared, and keeps the last words.
-        if present != alert.sentence and (text or rule.metric in MEASUREMENTS):
-            yield replace(alert, sentence=present)
+def _with_present_sentence(rule: Rule, alert: Alert, texts: Texts) -> Alert:
+    text = texts.get((alert.kind, alert.network, alert.object, rule.metric), "")
+    # An alert that outlasts its finding is about to be cleared, and keeps the last words.
+    if not (text or rule.metric in MEASUREMENTS):
+        return alert
+    return replace(alert, sentence=sentence(rule, alert.network, alert.object, alert.value, text))

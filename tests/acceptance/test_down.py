@@ -79,7 +79,22 @@ def test_the_worker_of_a_killed_agent_finishes_its_call_and_stops(
 def test_force_interrupts_the_worker_of_a_killed_agent(orphaned: Command) -> None:
     assert "stopped 1 worker without an agent" in orphaned.ok("down", "--force").err
     assert processes_in(orphaned.home) == []
+    shown = orphaned("status", "-o", "json").json
+    assert (shown["workers"], [agent["status"] for agent in shown["agents"]]) == (0, ["stopped"])
     assert "no daemons are running" in orphaned.ok("down").err
+    orphaned.ok("up", "-d")
+    until(lambda: orphaned("status").code == 0, "the processor runs again")
+
+
+def test_status_reports_a_killed_agent_at_once(running: Command) -> None:
+    until(lambda: "in hold: " in running.ok("why", "orders").out, "why shows the line of the call")
+    paths = load(running.environment).paths
+    (agent,) = (member for member in local_daemons.alive(paths) if member.program == "agentd")
+    os.kill(agent.pid, signal.SIGKILL)
+    until(lambda: not local_daemons.is_alive(agent), "the agent has ended")
+    answer = running("status")
+    assert answer.code == 8
+    assert f"! agent {agent.name} is suspect" in answer.out
 
 
 def test_a_worker_is_found_after_another_start_and_through_a_link_to_its_home(

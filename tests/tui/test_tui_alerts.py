@@ -109,3 +109,17 @@ def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) ->
         assert screen.main_screen.view.reading.value.failures == before + 1
 
     home.play(play)
+
+
+def test_a_stalled_processor_is_marked_in_the_graph_with_its_call(home: Home) -> None:
+    text = "shop/parse is stalled: call 0123456789ab hangs"
+    home.control.store.scheduling.acquire("test", 1e6)
+    home.control.store.alerts.change([replace(alert(home), rule="no-progress", sentence=text)], [])
+
+    async def play(screen: Screen) -> None:
+        await screen.press("3")
+        await screen.until_shows("✗ stalled")
+        await screen.press("1")
+        await screen.until_shows(text)
+
+    home.play(play)

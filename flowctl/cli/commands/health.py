@@ -69,10 +69,19 @@ def _page(session: Session, found: Status, now: datetime) -> str:
     parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
     parts.append(grid(flow_views.processors(found.processors, now), session.flags))
     parts.append("".join(f"- {harmless(note)}\n" for note in found.notes))
-    has_failed = found.dead or found.has_stuck_joins
-    healthy = "! the cluster works, but calls have failed\n" if has_failed else "no problems\n"
-    parts.append("".join(f"! {harmless(problem)}\n" for problem in found.problems) or healthy)
+    parts.append(
+        "".join(f"! {harmless(problem)}\n" for problem in found.problems) or _verdict(found)
+    )
     return "\n".join(part for part in parts if part)
+
+
+def _verdict(found: Status) -> str:
+    """Return the last line for a cluster that is in its desired state."""
+    if found.dead or found.has_stuck_joins:
+        return "! the cluster works, but calls have failed\n"
+    if found.needs_attention:
+        return "! the cluster works, but see the notes above\n"
+    return "no problems\n"
 
 
 def _agents(found: Status) -> str:

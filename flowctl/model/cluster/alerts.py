@@ -16,6 +16,7 @@ METRICS: dict[str, dict[str, str]] = {
     "processor": {
         "running": "running executors, if the concurrency is not 0",
         "failures": "calls that failed in the last minute",
+        "stalled": "seconds for which its work has not moved, once that is unusually long",
     },
     "agent": {
         "cpu": "percent",
@@ -68,7 +69,7 @@ class Alert(Struct, frozen=True, kw_only=True):
     severity: str
     at: datetime
     value: float
-    """At the time when it was raised."""
+    """At the time when it was raised; for dead letters, when channels were last told or it last fell."""
     sentence: str
 
     @property
@@ -82,13 +83,14 @@ CHANGE = "alert_change"
 
 
 class AlertChange(Struct, frozen=True, kw_only=True):
-    """The begin or the end of an alert."""
+    """The begin, a reminder or the end of an alert."""
 
     id: int
     """Its position among all changes."""
     at: datetime
     has_ended: bool
     alert: Alert
+    is_reminder: bool = False
 
 
 class ChannelQuery(Struct, frozen=True):

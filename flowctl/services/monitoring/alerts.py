@@ -6,7 +6,7 @@ from flowctl.errors import Malformed, Misconfigured, NotFound, TimedOut, Unavail
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.alerts import Alert, ChannelQuery, ChannelReport, ChannelResult, Rule
 from flowctl.model.cluster.requests import RequestKind
-from flowctl.planning.alert_rules import FILE, rules_of
+from flowctl.planning.alert_rules import FILE, NO_PROGRESS, rules_of
 from flowctl.services import change_log
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -27,6 +27,12 @@ def list_alerts(control: Control, network: str = "") -> list[Alert]:
         for alert in control.store.alerts.list()
         if alert.network in ("", chosen) or not chosen
     ]
+
+
+def list_stalls(control: Control, network: str = "") -> list[Alert]:
+    """Return the alerts about stalled processors of a network, or of all; none if no scheduler keeps them up to date."""
+    found = [alert for alert in list_alerts(control, network) if alert.rule == NO_PROGRESS]
+    return found if found and fleet.leader(control) else []
 
 
 def find(control: Control, name: str) -> Alert:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from msgspec import structs
 
-from flowctl.graph.live import SILENT, Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.graph.live import SILENT, STALLED, Overlay, PlugLive, ProcessorLive, with_sum
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.evidence import Sides
@@ -19,7 +19,7 @@ from flowctl.planning import rollout_reports
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.monitoring import flow_graphs, waits
+from flowctl.services.monitoring import alerts, flow_graphs, waits
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
 from flowctl.services.monitoring.folded_graphs import totals
 
@@ -49,6 +49,8 @@ class _Stored:
     """By `network.processor.socket`."""
     silent: Mapping[str, Finding]
     """The agents without heartbeats, by name."""
+    stalls: Mapping[str, str]
+    """The text of the alert of each stalled processor."""
 
 
 class CardMeter:
@@ -101,6 +103,9 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         timers=timers,
         incomplete={found.socket: found.count for found in joins},
         silent={finding.name: finding for finding in silent if finding},
+        stalls={
+            alert.object: alert.sentence for alert in alerts.list_stalls(control, network.name)
+        },
     )
 
 
@@ -135,6 +140,10 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
                 processors[name], status=SILENT, running=None, utilisation=None,
                 finding=f"{why.text}; {why.remedy}",
             )  # fmt: skip
+    for name in stored.stalls.keys() & processors:
+        processors[name] = structs.replace(
+            processors[name], status=STALLED, finding=stored.stalls[name]
+        )
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets = {
         socket.name: _socket(

@@ -23,9 +23,9 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, rollout_reports
-from flowctl.planning.alert_rules import CHECKED_RULES
-from flowctl.services.cluster import extensions, fleet, health, obstacles
+from flowctl.planning import findings, rollout_reports, stalls
+from flowctl.planning.alert_rules import CHECKED_RULES, NO_PROGRESS
+from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, blocked_messages
 from flowctl.services.object_names import scope, unknown_network_error
@@ -69,7 +69,7 @@ def observe(
         control=control,
         network=network,
         leader=fleet.leader(control),
-        agents=fleet.agents(control),
+        agents=ended_agents.mark(control.settings.paths, fleet.agents(control)),
         workers=workers,
         processors=processors,
         queues=rows,
@@ -125,6 +125,14 @@ def _extensions(seen: Observation) -> Iterator[Finding]:
 def _processors(seen: Observation) -> Iterator[Finding]:
     yield from filter(None, map(findings.undesired_state, seen.processors))
     yield from filter(None, map(findings.closed_gate, seen.processors))
+
+
+def _progress(seen: Observation) -> Iterator[Finding]:
+    """Yield the stalled processors; only the scheduler watches them for long enough."""
+    calls = [call.id[: stalls.SHORT_ID] for call in stalls.long_calls(seen.workers)]
+    for alert in alerts.list_stalls(seen.control, seen.network):
+        named = next((call for call in calls if f"call {call} " in alert.sentence), "")
+        yield findings.stalled(alert, named)
 
 
 def _deployments(seen: Observation) -> Iterator[Finding]:
@@ -249,7 +257,7 @@ def _transactions(seen: Observation) -> Iterator[Finding]:
 def _alerts(seen: Observation) -> Iterator[Finding]:
     """Yield the active alerts about what only the scheduler measures."""
     for alert in alerts.list_alerts(seen.control, seen.network):
-        if alert.rule in CHECKED_RULES:
+        if alert.rule in CHECKED_RULES or alert.rule == NO_PROGRESS:
             continue
         severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE
         kind, name = subject(alert.kind, alert.object, alert.name)
@@ -267,6 +275,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _daemons,
     _extensions,
     _processors,
+    _progress,
     _deployments,
     _rollouts,
     _queues,

@@ -37,6 +37,8 @@ class Status(Struct, frozen=True, kw_only=True):
     """The other findings."""
     has_stuck_joins: bool = False
     """Whether values wait in joins that their runs cannot complete."""
+    needs_attention: bool = False
+    """Whether a note reports a failure, a critical alert or an incomplete join."""
 
 
 def read(control: Control, network: str = "") -> Status:
@@ -45,6 +47,7 @@ def read(control: Control, network: str = "") -> Status:
     found, rows = checks.run(seen), seen.queues
     dead = sum(row.held for row in rows or () if blocked_messages.has_dead_letters(row))
     failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
+    notes = [finding for finding in found if not finding.is_problem]
     return Status(
         leader=seen.leader,
         agents=tuple(seen.agents),
@@ -57,6 +60,7 @@ def read(control: Control, network: str = "") -> Status:
         failed=control.store.traffic.calls.count(failed),
         # They may contain errors of users' code.
         problems=tuple(harmless(finding.sentence) for finding in found if finding.is_problem),
-        notes=tuple(harmless(finding.sentence) for finding in found if not finding.is_problem),
+        notes=tuple(harmless(finding.sentence) for finding in notes),
         has_stuck_joins=any(finding.check == "joins" and finding.is_failure for finding in found),
+        needs_attention=any(finding.is_failure or finding.check == "joins" for finding in notes),
     )

@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.model.cluster.fleet import BLOCKED_LOOP
+from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
-from flowctl.planning import findings
+from flowctl.planning import findings, stalls
 from flowctl.planning.extension_findings import EXTENSIONS
 from flowctl.planning.health import progress
 from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
@@ -50,20 +50,24 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
 
 def _explain(seen: Observation, general: Sequence[Finding], processor: Processor) -> list[Finding]:
     control = seen.control
+    own = [finding for finding in general if finding.processor == processor.name]
+    stall = [finding for finding in own if finding.check == findings.PROGRESS]
     found = [
         *findings.requests(processor),
         *_causes(seen, general, processor),
+        *stall,
         *_ending(control, processor),
         *_errors(control, processor),
         *_code(control, processor),
+        *_long_calls(seen, processor, stall),
         *_waiting_reasons(seen, processor),
-        *(finding for finding in general if finding.processor == processor.name),
+        *own,
     ]
     if not any(finding.kind == "call" for finding in found):
         found += _earlier_failures(control, processor)
-    if not found:
+    if all(finding.severity is Severity.OK for finding in found):
         text = f"{progress(processor).sentence}, as requested"
-        found = [findings.about(processor, text, severity=Severity.OK)]
+        found.insert(0, findings.about(processor, text, severity=Severity.OK))
     return checks.distinct([*found, *_lock(processor)])
 
 
@@ -83,6 +87,20 @@ def _causes(
     yield from extensions.find_problems(seen.control, seen.leader, [processor])
     if state:
         yield state
+
+
+def _long_calls(
+    seen: Observation, processor: Processor, stall: Sequence[Finding]
+) -> Iterator[Finding]:
+    """Yield where the oldest long call of each task is, unless the stall names it."""
+    agents = {agent.name for agent in seen.agents if agent.status in stalls.REPORTING}
+    workers = [w for w in seen.workers if w.processor == processor.name and w.agent in agents]
+    now = seen.control.clock.now()
+    oldest = {call.socket: call for call in reversed(stalls.long_calls(workers))}
+    for call in sorted(oldest.values(), key=lambda call: call.since):
+        is_named = any(call.id[: stalls.SHORT_ID] in finding.text for finding in stall)
+        if not is_named and (now - call.since).total_seconds() >= LONG_CALL:
+            yield findings.about(processor, stalls.describe(call, now), severity=Severity.OK)
 
 
 def _lock(processor: Processor) -> Iterator[Finding]:

@@ -21,6 +21,7 @@ from flowctl.state.db.tables import CounterRow
 from flowctl.state.db.traffic_tables import AlertRow, EventRow, RulebookRow
 
 _BOOK = "alerts"
+_REMINDER = "reminded"
 _CHANGES = (EventRow.kind == CHANGE, SQL("kind <> 'call'"))  # the second enables the partial index
 _REPLACE = "ON CONFLICT (name) DO UPDATE SET value = excluded.value"
 
@@ -52,8 +53,10 @@ class Alerts(Repository):
                 self._record(alert, "raised", alert.sentence)
 
     @writing
-    def reword(self, alerts: Iterable[Alert], *, term: int) -> None:
-        """Replace active alerts by these, without events.
+    def reword(
+        self, alerts: Iterable[Alert], reminders: Iterable[Alert] = (), *, term: int
+    ) -> None:
+        """Replace active alerts by these, without events; channels are told again of `reminders`.
 
         Raises:
             Conflict: another term has begun.
@@ -63,6 +66,8 @@ class Alerts(Repository):
             # Accounts of schedulers may insert and delete alerts, but not update them.
             if delete(self.database, AlertRow, *_is(alert)):
                 self.database.change(AlertRow.insert(**structs.asdict(alert)))
+        for alert in reminders:
+            self._record_change(alert, _REMINDER)
 
     def _record(self, alert: Alert, action: str, note: str) -> None:
         record(self.database, "alert", alert.object, action, note, alert.network)
@@ -79,7 +84,7 @@ class Alerts(Repository):
         return [
             AlertChange(
                 id=event.id, at=event.at, has_ended=event.action == "cleared",
-                alert=decoding.decode(event.note, Alert),
+                alert=decoding.decode(event.note, Alert), is_reminder=event.action == _REMINDER,
             )
             for event in load(self.database, Event, EventRow, *where, order=(EventRow.id,), limit=limit)
         ]  # fmt: skip

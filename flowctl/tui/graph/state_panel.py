@@ -12,7 +12,7 @@ from flowctl.graph import cards
 from flowctl.graph.bottleneck import Limit
 from flowctl.graph.build import DELAY
 from flowctl.graph.labels import rate, span
-from flowctl.graph.live import SILENT, PlugLive, ProcessorLive
+from flowctl.graph.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Side, Sides
@@ -88,9 +88,10 @@ class Selected:
 
     def _notes(self, processor: Processor, numbers: ProcessorLive) -> Iterator[Note]:
         notes = [*self._obstacles(processor), *self._failures(numbers)]
-        if numbers.status == SILENT:
+        if numbers.status in (SILENT, STALLED):
             notes.insert(0, Note("✗", numbers.finding, Tone.BAD))
-        if (limit := self.reading.limit) and limit.processor == processor.name:
+        limit = self.reading.limit
+        if limit and limit.processor == processor.name and numbers.status != STALLED:
             notes.append(self._bottleneck(processor, limit))
         if numbers.incomplete:
             text = f"{plural(numbers.incomplete, 'incomplete join')}: another branch is slower, or failed"

@@ -155,6 +155,12 @@ def test_new_executors_are_not_taken_for_idle_ones() -> None:
     assert find_limit([replace(stage, depth=3)], []) is None
 
 
+def test_no_progress_is_claimed_while_no_call_ends() -> None:
+    found = find_limit([ProcessorLoad(name="a", concurrency=1, utilisation=1.0, depth=50)], [])
+    assert found is not None
+    assert found.advice == ""
+
+
 def test_the_present_concurrency_is_not_recommended() -> None:
     found = find_limit([ProcessorLoad(name="a", concurrency=1, utilisation=1.0)], [])
     assert found is not None

@@ -1,0 +1,121 @@
+"""Decides whether the work of a processor has stalled: it is due, and does not complete in its usual time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from math import inf
+
+from msgspec import Struct
+
+from flowctl.model.cluster.fleet import LongCall, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import AgentStatus
+from flowctl.text.formatting import age, duration, plural
+
+FACTOR = 3
+"""How many times longer than the longest of its task a call may run."""
+BLOCKING = 60.0
+"""Least seconds for a call while others wait and none ends."""
+ALONE = 900.0
+"""Least seconds for a call that delays no other."""
+UNKNOWN = 600.0
+"""Seconds for a call that blocks others, if its task has neither a successful call on record nor a timeout."""
+NO_CALL = 300.0
+"""Seconds for which calls may wait while none runs."""
+SHORT_ID = 12
+REPORTING = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DRAINING})
+"""The states of agents whose reports about workers are up to date."""
+
+Longest = Callable[[LongCall], float | None]
+"""Returns the seconds of the longest successful call of the same task; None if there is none."""
+
+
+class DueWork(Struct, frozen=True, kw_only=True):
+    """The calls of a processor that wait or run."""
+
+    processor: Processor
+    workers: Sequence[Worker]
+    waiting: int
+    """Calls that need nothing but an executor."""
+    limited: int = 0
+    """Calls that wait for a limit, whose place a running call may hold."""
+    still: float = 0.0
+    """Seconds for which calls have waited and none has ended."""
+
+
+class Stall(Struct, frozen=True):
+    """Work that does not complete."""
+
+    seconds: float
+    text: str
+
+
+def long_calls(workers: Sequence[Worker]) -> list[LongCall]:
+    """Return the long calls that workers report, oldest first."""
+    reports = filter(None, (worker.call_report for worker in workers))
+    calls = [call for report in reports for call in report.long_calls]
+    return sorted(calls, key=lambda call: call.since)
+
+
+def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
+    """Return the stall of a processor that should run; None if its work moves, or may still do so."""
+    processor, calls = work.processor, long_calls(work.workers)
+    title = f"{processor.network}/{processor.name} is stalled"
+    blocked = work.waiting + work.limited if work.still >= BLOCKING else 0
+    for call in calls:
+        seconds = (now - call.since).total_seconds()
+        if seconds < BLOCKING:
+            break
+        usual = longest(call)
+        if seconds >= _allowed(usual, _timeout(processor, call), blocks=blocked > 0):
+            notes = [f"{blocked:,} waiting"] if blocked else []
+            notes.append(_usual_text(usual))
+            return Stall(seconds, f"{title} ({', '.join(notes)}): {describe(call, now)}")
+    if calls or not work.waiting or work.still < NO_CALL + _pause(processor):
+        return None
+    text = f"{title}: none of {plural(work.waiting, 'waiting call')} has ended for {duration(work.still)}"
+    reason = next((worker.reason for worker in work.workers if worker.reason), "")
+    return Stall(work.still, f"{text}: {reason.splitlines()[0]}" if reason else text)
+
+
+def describe(call: LongCall, now: datetime) -> str:
+    """Return how long a call has not moved, and where it is."""
+    state = "has yielded nothing" if call.is_stream else "has been running"
+    text = f"call {call.id[:SHORT_ID]} of {call.socket} {state} for {age(call.since, now)}"
+    return f"{text}, at {call.line}" if call.line else text
+
+
+def _allowed(usual: float | None, timeout: float, *, blocks: bool) -> float:
+    """Return the seconds after which a call has stalled."""
+    if usual is not None:
+        return max(FACTOR * usual, BLOCKING if blocks else ALONE)
+    if timeout:
+        return timeout + BLOCKING
+    return UNKNOWN if blocks else inf
+
+
+def _usual_text(usual: float | None) -> str:
+    if usual is None:
+        return "usual duration unknown"
+    return f"usually up to {duration(usual)}" if usual else "usually seconds at most"
+
+
+def _timeout(processor: Processor, call: LongCall) -> float:
+    name = call.socket.partition(".")[2]
+    own = next((socket.timeout for socket in processor.spec.sockets if socket.name == name), None)
+    return processor.spec.timeout if own is None else own
+
+
+def _pause(processor: Processor) -> float:
+    """Return the seconds for which rate limits and batches may delay all calls."""
+    sockets = processor.spec.sockets
+    rates = filter(None, (processor.spec.rate, *(socket.rate for socket in sockets)))
+    gaps = [rate.per / min(1.0, rate.calls) for rate in rates]
+    waits = [socket.batch.wait for socket in sockets if socket.batch]
+    return max(gaps, default=0.0) + max(waits, default=0.0)
+
+
+def is_excused(worker: Worker) -> bool:
+    """Return whether a worker waits for another processor, or is busy and too old to name its calls."""
+    return worker.call_report.waits_for_queue if worker.call_report else worker.busy > 0

@@ -1,0 +1,180 @@
+"""Measures for how long the work of each processor has not moved; `planning/stalls.py` judges it."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from flowctl.broker.base import Depth
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.cluster.alerts import Alert
+from flowctl.model.cluster.fleet import LongCall, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.planning import findings
+from flowctl.planning.alert_rules import NO_PROGRESS
+from flowctl.planning.alerts import Subject
+from flowctl.planning.stalls import REPORTING, DueWork, find_stall, is_excused, long_calls
+from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
+from schedulerd.snapshot import Snapshot
+
+Key = tuple[str, str]
+"""Network and name of a processor."""
+_LONGEST_GAP = 60.0
+"""Seconds without a measurement after which earlier ones prove nothing, as after an outage of the database."""
+_KEPT = 30.0
+"""Seconds for which the durations of tasks are kept."""
+
+
+class _Look(NamedTuple):
+    """A processor with waiting calls, at the last measurement."""
+
+    ended: frozenset[tuple[str, int, int]]
+    """Name, process and number of ended calls of each worker that has ended any."""
+    calls: int
+    moved_at: float
+    """In monotonic seconds."""
+
+
+class StallMeter:
+    """The last movement of each processor with waiting calls, in one term."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._looks: dict[Key, _Look] = {}
+        self._measured_at = -inf
+        self._longest: dict[tuple[str, str], float | None] = {}
+        """By network and socket."""
+        self._longest_at = -inf
+
+    def read(
+        self, seen: Snapshot, active: Iterable[Alert], now: datetime
+    ) -> dict[Subject, tuple[float | None, str]]:
+        """Return the seconds and the text of the stall of each processor; 0 without one, None if unknown."""
+        found: dict[Subject, tuple[float | None, str]] = {
+            _subject(processor): (None if seen.blocked else 0.0, "")
+            for processor in seen.fleet.processors
+        }
+        if seen.blocked:
+            return found
+        moment = self._control.clock.monotonic()
+        before = self._looks if moment - self._measured_at < _LONGEST_GAP else {}
+        stalled = _stalled_for(active, now)
+        looks = {}
+        for work in self._due_work(seen):
+            key = work.processor.network, work.processor.name
+            still = 0.0
+            if work.waiting or work.limited:
+                looks[key] = _look(work, before.get(key), moment, stalled.get(key, 0.0))
+                still = moment - looks[key].moved_at
+            longest = partial(self._longest_call, work.processor.network)
+            if stall := find_stall(replace(work, still=still), longest, now):
+                found[_subject(work.processor)] = stall.seconds, stall.text
+        self._looks = looks
+        self._measured_at = moment
+        return found
+
+    def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
+        """Yield the work of the processors that have some, and should do it."""
+        workers, depths = _reporting_workers(seen), _depths(seen)
+        for processor in seen.fleet.processors:
+            key = processor.network, processor.name
+            has_calls = bool(long_calls(workers[key]))
+            if not (has_calls or depths[key]) or any(findings.requests(processor)):
+                continue
+            cannot_run = not processor.running_concurrency and findings.undesired_state(processor)
+            if cannot_run and not has_calls:
+                continue  # its state is the problem, and has another alert
+            has_held = any(depth.held for depth in depths[key])
+            held = self._held_calls(seen, key) if has_held else Counter()
+            yield DueWork(
+                processor=processor,
+                workers=workers[key],
+                waiting=_count_waiting(processor, workers[key], depths[key])
+                + held[HoldReason.FAIR],
+                limited=held[HoldReason.LIMIT],
+            )
+
+    def _held_calls(self, seen: Snapshot, key: Key) -> Counter[str]:
+        """Count the held calls of a processor by reason."""
+        sockets = [
+            socket
+            for socket in seen.model.sockets
+            if (socket.network, socket.processor) == key and socket.spec.has_partitions
+        ]
+        held: Counter[str] = Counter()
+        for wait in waits.of_sockets(self._control, sockets, (), groups=0):
+            held[wait.reason] += wait.count
+        return held
+
+    def _longest_call(self, network: str, call: LongCall) -> float | None:
+        moment = self._control.clock.monotonic()
+        if moment - self._longest_at >= _KEPT:
+            self._longest.clear()
+            self._longest_at = moment
+        key = network, call.socket
+        if key not in self._longest:
+            self._longest[key] = self._control.store.call_samples.longest(*key)
+        return self._longest[key]
+
+
+def _subject(processor: Processor) -> Subject:
+    return "processor", processor.network, processor.name, "stalled"
+
+
+def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -> _Look:
+    """Return the state of a processor with waiting calls; `stalled_for` is from its active alert."""
+    ended = frozenset(
+        (worker.name, worker.pid, worker.call_report.ended)
+        for worker in work.workers
+        if worker.call_report and worker.call_report.ended
+    )
+    calls = work.waiting + work.limited
+    if before is None:
+        return _Look(ended, calls, now - stalled_for)
+    # Messages also leave without a call, for joins and approvals.
+    is_draining = calls < before.calls and not long_calls(work.workers)
+    has_moved = ended - before.ended or is_draining or any(map(is_excused, work.workers))
+    return _Look(ended, calls, now if has_moved else before.moved_at)
+
+
+def _stalled_for(active: Iterable[Alert], now: datetime) -> dict[Key, float]:
+    """Return the seconds of the stalls with an alert, so that a new leader continues them."""
+    return {
+        (alert.network, alert.object): alert.value + (now - alert.at).total_seconds()
+        for alert in active
+        if alert.rule == NO_PROGRESS
+    }
+
+
+def _count_waiting(processor: Processor, workers: Sequence[Worker], depths: Sequence[Depth]) -> int:
+    """Return the messages of a processor whose calls have not started."""
+    batch = max((own.batch.size for own in processor.spec.sockets if own.batch), default=1)
+    running = batch * sum(worker.busy for worker in workers)
+    delivered = sum(depth.unacked for depth in depths)
+    return sum(depth.ready for depth in depths) + max(0, delivered - running)
+
+
+def _reporting_workers(seen: Snapshot) -> defaultdict[Key, list[Worker]]:
+    """Return the workers of each processor whose reports are up to date."""
+    agents = {agent.name for agent in seen.fleet.agents if agent.status in REPORTING}
+    found: defaultdict[Key, list[Worker]] = defaultdict(list)
+    for worker in seen.fleet.workers:
+        if worker.agent in agents:
+            found[worker.network, worker.processor].append(worker)
+    return found
+
+
+def _depths(seen: Snapshot) -> defaultdict[Key, list[Depth]]:
+    """Return the depths of the queues of each processor that are not empty."""
+    found: defaultdict[Key, list[Depth]] = defaultdict(list)
+    for queue, depth in seen.depths.items():
+        if depth.total and queue in seen.model.consumers:
+            found[seen.model.consumers[queue]].append(depth)
+    return found

@@ -1,0 +1,281 @@
+"""Work that is due and does not complete is a problem with an alert; work that may wait is none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.broker.base import Depth
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.cluster.fleet import CallReport, LongCall
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.limits import PartitionLimit, Rate
+from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerStatus
+from flowctl.services.control import Control
+from flowctl.services.maintenance import doctor
+from flowctl.services.monitoring import alerts, overview, status
+from flowctl.services.monitoring.why import why
+from schedulerd.flow_cache import FlowCache
+from schedulerd.monitoring.alerts import AlertMonitor
+from schedulerd.monitoring.event_adaptors import Adaptors
+from schedulerd.snapshot import Snapshot, SnapshotReader
+from tests import stores
+
+QUEUE = "shop.parse.rows"
+CALL = "0123456789abcdef"
+LINE = "shop.py:5 in rows: reply = session.get(url)"
+HOUR = 3600
+
+
+class Site:
+    """A processor with one worker and one queue, whose reports and depth the test sets."""
+
+    def __init__(self, control: Control, term: int) -> None:
+        self.control = control
+        self.term = term
+        self.depth = Depth()
+        self.changes: dict[str, Any] = {}
+        self.lead()
+        stores.beat(control.store, "h1")
+        step = Create(network="shop", processor="parse", agent="h1", deployment="d1", concurrency=1)
+        assert control.store.fleet.place([step], term=None) == []
+        control.store.fleet.report("d1", "shop", DeploymentStatus.RUNNING)
+        self.report(CallReport())
+
+    def lead(self) -> None:
+        adaptors = Adaptors(self.control, self.term)
+        self.monitor = AlertMonitor(self.control, self, adaptors, self.term)
+
+    def current(self) -> Snapshot:
+        seen = SnapshotReader(self.control, FlowCache(self.control)).current()
+        fields = {"running_concurrency": 1, "deployed_concurrency": 1} | self.changes
+        processors = tuple(replace(item, **fields) for item in seen.fleet.processors)
+        fleet = replace(seen.fleet, processors=processors)
+        return replace(seen, fleet=fleet, depths={QUEUE: self.depth})
+
+    def report(self, report: CallReport | None, busy: int = 0, reason: str = "") -> None:
+        self.control.store.fleet.beat_worker(
+            WorkerBeat(
+                name="h1.shop.parse.worker.1", network="shop", processor="parse", deployment="d1",
+                agent="h1", pid=7, executors=1, busy=busy, restarts=0, cpu_percent=0.0, memory=0,
+                commit="", reason=reason, status=WorkerStatus.RUNNING, call_report=report,
+            )
+        )  # fmt: skip
+
+    def run_call(self, since: datetime | None = None, ended: int = 0, **fields: Any) -> None:
+        since = since or self.control.clock.now()
+        call = LongCall(id=CALL, socket="parse.rows", since=since, line=LINE, **fields)
+        self.report(CallReport(ended=ended, long_calls=(call,)), busy=1)
+
+    def has_run(self, seconds: float, status: CallStatus = CallStatus.FINISHED) -> None:
+        commit = stores.finished_commit(f"{status}{seconds}", duration=seconds, status=status)
+        self.control.store.traffic.recorder.commit([commit])
+
+    def hold(self, reason: HoldReason) -> None:
+        call = HeldCall(
+            message=stores.message("held"), socket=QUEUE, queue=QUEUE, reason=reason,
+            since=self.control.clock.now(),
+        )  # fmt: skip
+        stores.hold(self.control.store, [call])
+        self.depth = replace(self.depth, held=1)
+
+    def stalls(self) -> list[str]:
+        return [alert.sentence for alert in alerts.list_stalls(self.control)]
+
+    def seconds_to_alert(self, most: int, each: Callable[[int], None] | None = None) -> int | None:
+        """Let time pass in steps of half a minute, until the alert is raised."""
+        for seconds in range(0, most + 1, 30):
+            if each:
+                each(seconds)
+            self.monitor.run(self.control.clock.now())
+            if self.stalls():
+                return seconds
+            self.control.clock.pass_(30)
+        return None
+
+
+Open = Callable[..., Site]
+
+
+@pytest.fixture
+def open_site(control: Control, declare: Callable[..., None], term: int) -> Open:
+    def make(**spec: Any) -> Site:
+        declare(parse=spec)
+        return Site(control, term)
+
+    return make
+
+
+def test_a_hung_call_is_named_in_the_same_words_everywhere(open_site: Open) -> None:
+    site = open_site()
+    control = site.control
+    site.has_run(0.2)
+    site.run_call()
+    site.depth = Depth(ready=50, unacked=1)
+    assert site.seconds_to_alert(HOUR) == 60
+    text = (
+        "shop/parse is stalled (50 waiting, usually seconds at most):"
+        f" call 0123456789ab of parse.rows has been running for 1m, at {LINE}"
+    )
+    assert site.stalls() == [text]
+    (problem,) = status.read(control).problems
+    assert problem.startswith(f"{text}; flowctl cancel 0123456789ab")
+    assert [finding.text for finding in why(control, "parse")[1]][:1] == [text]
+    assert text in [finding.text for finding in doctor.examine(control)]
+    assert text in [finding.text for finding in overview.read(control).findings]
+
+    site.report(CallReport(ended=1))
+    site.monitor.run(control.clock.now())
+    assert status.read(control).problems == ()
+
+
+@pytest.mark.parametrize(
+    ("usual", "waiting", "timeout", "expected"),
+    [
+        (0.2, 0, 0, 900),
+        (400, 5, 0, 1200),
+        (None, 5, 0, 600),
+        (None, 5, 1200, 1260),
+        (None, 0, 0, None),
+    ],
+)
+def test_a_call_is_judged_by_its_task_and_by_what_waits(
+    open_site: Open, usual: float | None, waiting: int, timeout: int, expected: int | None
+) -> None:
+    site = open_site(timeout=timeout)
+    site.has_run(5000, CallStatus.CANCELLED)  # an earlier hung call is not usual
+    if usual:
+        site.has_run(usual)
+    site.run_call()
+    site.depth = Depth(ready=waiting, unacked=1)
+    assert site.seconds_to_alert(1500) == expected
+
+
+def test_a_long_call_has_more_time_while_others_end(open_site: Open) -> None:
+    site = open_site()
+    site.has_run(0.2)
+    site.depth = Depth(ready=50, unacked=1)
+    began = site.control.clock.now()
+    assert site.seconds_to_alert(HOUR, lambda seconds: site.run_call(began, ended=seconds)) == 900
+
+
+def test_a_stream_is_judged_by_its_last_value(open_site: Open) -> None:
+    site = open_site()
+    site.has_run(0.2)
+    site.depth = Depth(ready=5, unacked=1)
+    assert site.seconds_to_alert(1000, lambda _: site.run_call(is_stream=True)) is None
+    assert site.seconds_to_alert(HOUR) == 30
+    assert "has yielded nothing for 1m" in site.stalls()[0]
+
+
+def test_the_alert_outlasts_the_claim_of_the_call_and_a_change_of_the_leader(
+    open_site: Open,
+) -> None:
+    site = open_site()
+    site.has_run(0.2)
+    site.run_call()
+    site.depth = Depth(ready=1, unacked=1)
+    assert site.seconds_to_alert(HOUR) == 60
+    site.depth = Depth(ready=1)
+    assert site.seconds_to_alert(0) == 0
+    site.lead()
+    assert site.seconds_to_alert(0) == 0
+
+
+def test_calls_that_never_start_are_a_stall_with_the_reason_of_the_worker(open_site: Open) -> None:
+    site = open_site()
+    site.report(CallReport(ended=9), reason="the value store does not respond")
+    site.depth = Depth(ready=2, unacked=1)
+    assert site.seconds_to_alert(HOUR) == 300
+    text = "shop/parse is stalled: none of 3 waiting calls has ended for 5m"
+    assert site.stalls() == [f"{text}: the value store does not respond"]
+
+
+@pytest.mark.parametrize(
+    ("reason", "is_running", "expected"),
+    [
+        (HoldReason.FAIR, False, 300),
+        (HoldReason.LIMIT, True, 60),
+        (HoldReason.LIMIT, False, None),
+        (HoldReason.APPROVAL, False, None),
+        (HoldReason.DEBOUNCE, False, None),
+        (HoldReason.RETRY, False, None),
+    ],
+)
+def test_held_calls_count_only_if_they_wait_for_other_calls(
+    open_site: Open, reason: HoldReason, is_running: bool, expected: int | None
+) -> None:
+    limit = PartitionLimit(by="customer", concurrency=1)
+    site = open_site(sockets=(SocketSpec(name="rows", task="rows", limit=limit),))
+    site.has_run(0.2)
+    site.hold(reason)
+    if is_running:
+        site.run_call()
+    assert site.seconds_to_alert(600) == expected
+
+
+def test_a_rate_limit_adds_its_interval(open_site: Open) -> None:
+    site = open_site(rate=Rate(calls=1, per=600))
+    site.depth = Depth(ready=5)
+    assert site.seconds_to_alert(HOUR) == 900
+
+
+def _paused(site: Site, _seconds: int) -> None:
+    site.changes = {"requested_status": Desired.PAUSED}
+
+
+def _building(site: Site, _seconds: int) -> None:
+    site.changes = {"running_concurrency": 0}
+
+
+def _delayed(site: Site, _seconds: int) -> None:
+    site.depth = Depth(delayed=5)
+
+
+def _working(site: Site, seconds: int) -> None:
+    site.report(CallReport(ended=seconds))
+
+
+def _filling_a_join(site: Site, seconds: int) -> None:
+    site.depth = Depth(ready=1000 - seconds)
+
+
+def _behind_a_full_queue(site: Site, _seconds: int) -> None:
+    site.report(CallReport(waits_for_queue=True))
+
+
+def _busy_with_an_old_worker(site: Site, _seconds: int) -> None:
+    site.report(None, busy=1)
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        _paused, _building, _delayed, _working, _filling_a_join, _behind_a_full_queue,
+        _busy_with_an_old_worker,
+    ],
+)  # fmt: skip
+def test_time_in_which_work_moves_or_may_wait_does_not_count(
+    open_site: Open, state: Callable[[Site, int], None]
+) -> None:
+    site = open_site()
+    site.depth = Depth(ready=5)
+    assert site.seconds_to_alert(600, lambda seconds: state(site, seconds)) is None
+    site.changes.clear()
+    site.depth = Depth(ready=1000)
+    site.report(CallReport())
+    assert site.seconds_to_alert(600) in (270, 300)
+
+
+def test_time_without_measurements_does_not_count(open_site: Open) -> None:
+    site = open_site()
+    site.depth = Depth(ready=5)
+    assert site.seconds_to_alert(0) is None
+    site.control.clock.pass_(HOUR)
+    assert site.seconds_to_alert(600) == 300
