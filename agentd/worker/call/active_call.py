@@ -112,6 +112,8 @@ class ActiveCall(Struct):
     """The `network_version` of the executor that runs it; until one has taken it, that of its route."""
     transcript: Transcript | None = None
     """What it printed; None if nothing."""
+    line: str = ""
+    """Where its executor last reported its function to be."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
     suspect: bool = False

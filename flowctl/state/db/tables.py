@@ -20,7 +20,7 @@ from peewee import (
 )
 
 from flowctl.model.cluster.access import Right, Role
-from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.fleet import CallReport, Resources
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
@@ -326,6 +326,7 @@ class WorkerRow(Table):
     requested_restarts = BigIntegerField(default=-1)
     canary = TextField(default="")
     canary_error = TextColumn(default="")
+    call_report = JsonColumn(CallReport, null=True)
 
 
 def table_name(table: type[Table]) -> str:
