@@ -82,6 +82,8 @@ def _of_calls() -> dict[str, Schema]:
                 runs,
                 _NETWORK,
                 _TAG | {"required": True},
+                _query("only_tagged", {"type": "boolean"}, "Cancel only the tagged calls"),
+                _query("force", {"type": "boolean"}, "Also end other values of the tags"),
             ),
         },
         "/v1/find": {

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
+    from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.task_entries import TaskEntries
     from flowctl.state.calls.timers import Timers
@@ -124,6 +125,8 @@ class Traffic:
     """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")
     """Cancelled calls, canvases and runs."""
+    keys: ReusedKeys = _repository("calls.reused_keys", "ReusedKeys")
+    """Keys that are used again after a cancellation."""
     retries: RetriedCalls = _repository("calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
     unrun_calls: UnrunCalls = _repository("calls.unrun_calls", "UnrunCalls")
@@ -207,7 +210,7 @@ class Store:
     requests: Requests = _repository("requests.requests", "Requests")
     """Requests to agents, workers and the scheduler, and their responses."""
     renaming: Renaming = _repository("renames.renaming", "Renaming")
-    """New names for networks and processors."""
+    """New names for networks and processors, and the history of all names."""
     retention: Retention = _repository("records.retention", "Retention")
     """Retention times."""
     values: StoredValues = _repository("records.stored_values", "StoredValues")

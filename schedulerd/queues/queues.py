@@ -51,6 +51,8 @@ class QueueSync:
         self._stuck: dict[QueueSpec, tuple[float, QueueMismatch]] = {}
         self._aside: set[str] | None = None
         self._was_renamed = self._has_late = False
+        self._is_new = True
+        """Whether this is the first run; no scheduler may have led since a renaming."""
 
     def run(self) -> int:
         """Declare new queues, and all periodically, quiet ones in turns; return the number declared.
@@ -75,9 +77,11 @@ class QueueSync:
             ]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.
-        self._has_late = (bool(fresh) or self._was_renamed) and renamed_queues.follow(
-            self._control
-        ) > 0
+        is_due = bool(fresh) or self._was_renamed
+        self._has_late = (
+            is_due and renamed_queues.follow(self._control, is_complete=self._is_new) > 0
+        )
+        self._is_new = False
         self._declared, self._revision = desired, model.revision
         self._priorities = model.priorities
         self._finish_moves(desired)

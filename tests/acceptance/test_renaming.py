@@ -22,13 +22,10 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     running.stop()
 
 
-def finished_calls(net: Stage, *sockets: str) -> list[str]:
-    """Return the calls of sockets, by former and present names, that finished."""
-    found = []
-    for socket in sockets:
-        call_filter = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=5000)
-        found += [call.id for call in net.control.store.traffic.calls.page(call_filter)[0]]
-    return found
+def finished_calls(net: Stage, socket: str) -> list[str]:
+    """Return the calls of a socket that finished, also under its former names."""
+    call_filter = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=5000)
+    return [call.id for call in net.control.store.traffic.calls.page(call_filter)[0]]
 
 
 def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
@@ -40,7 +37,7 @@ def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
         sent = net.send("a.step", list(range(COUNT)))
         net.command("rename", "processor", "b", "c")
         sent += net.send("a.step", list(range(COUNT)))
-        until(lambda: len(finished_calls(net, "b.step", "c.step")) == 2 * COUNT, "all calls finish")
+        until(lambda: len(finished_calls(net, "c.step")) == 2 * COUNT, "all calls finish")
         assert net.pid("c") == pid  # the worker continues
         net.command("stop", "network", "shop", "--wait", "--timeout", "120s")
         found = control.store.flows.processors("shop")
@@ -48,7 +45,7 @@ def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
         waiting = net.send("a.step", list(range(COUNT)))
         cluster.flowctl("rename", "network", "shop", "store")
         cluster.flowctl("start", "network", "store", "--wait", "--timeout", "180s")
-        until(lambda: len(finished_calls(net, "b.step", "c.step")) == 3 * COUNT, "all calls finish")
+        until(lambda: len(finished_calls(net, "c.step")) == 3 * COUNT, "all calls finish")
         assert len({*sent, *waiting}) == 3 * COUNT
         assert len(net.executions()) == 6 * COUNT
 

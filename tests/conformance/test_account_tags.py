@@ -26,7 +26,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.add("mail", Role.VIEWER, networks=("mail",))
     made.add("till", Role.CALLER, networks=("shop",), sockets=("shop/parse.rows",))
     rows = [("r", "order", "", "4711"), ("r", "shop", "ch", "")]
-    made.owner.tags.add([(*row, "shop", "parse.rows") for row in rows], stores.NOON)
+    made.owner.tags.add([(*row, "shop", "parse.rows", row[0]) for row in rows], stores.NOON)
     yield made
     made.close()
 
@@ -64,7 +64,7 @@ def test_values_from_inputs_cannot_be_probed_by_sql(team: Team, name: str) -> No
 def test_deleting_calls_deletes_their_hidden_tags(team: Team) -> None:
     team.owner.traffic.recorder.commit([stores.finished_commit("gone")])
     run = team.owner.traffic.calls.get("gone").run_id
-    team.owner.tags.add([(run, "order", "", "9", "shop", "parse.rows")], stores.NOON)
+    team.owner.tags.add([(run, "order", "", "9", "shop", "parse.rows", run)], stores.NOON)
     count = "SELECT count(*) FROM run_tag WHERE input_value = '9'"
     team.sql("support", f"DELETE FROM run_tag WHERE run_id = '{run}'")
     assert team.sql(OWNER, count) == [(1,)]

@@ -41,7 +41,7 @@ def test_drafted_renames_are_atomic(control: Control, monkeypatch: pytest.Monkey
         raise Conflict("interrupted")
 
     with monkeypatch.context() as patched:  # called after the processor was renamed
-        patched.setattr(renaming.renamed_queues, "announce", refuse)
+        patched.setattr(renaming, "diff", refuse)
         with pytest.raises(Conflict, match="interrupted"):
             drafts.apply(control, drafts.plan(control, draft))
     assert recipes.present(control, "shop")[0] == before

@@ -50,3 +50,19 @@ def test_join_values_follow_a_rename_for_each_permitted_role(team: Team) -> None
         with pytest.raises(Denied):
             store.renaming.network("shop", "market", [])
     assert count_waiting(team.owner) == {"shop.store.save": 1}
+
+
+def test_a_limited_developer_moves_a_task_with_its_callers(team: Team) -> None:
+    stores.apply(team.owner, stores.shop())
+    team.add("renaming_caller", Role.CALLER, networks=("shop",), sockets=("shop/parse.tick",))
+    address = team.owner.flows.socket("parse.tick").id
+    own = stores.processor("parse", "rows"), stores.processor("store", "save", "tick")
+    with team.store("renaming_guest") as store:
+        stores.apply(store, stores.shop(processors=own))
+    with team.store("renaming_caller") as store:
+        assert store.renaming.history().present("shop.parse.tick") == "shop.store.tick"
+        socket = store.flows.socket("store.tick")
+    assert (socket.id, socket.scope_of_keys) == (address, "shop.parse.tick")
+    insert = "INSERT INTO name_change (at, network, old, new, keeps_keys) VALUES (0, 'shop', '{}', '{}', TRUE)"
+    for names in ("bank.", "shop."), ("shop.", "bank."):
+        assert team.refusals("renaming_guest", [insert.format(*names)])[insert.format(*names)]

@@ -98,7 +98,7 @@ def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
         call("other", version=2),
     )
     control.store.traffic.recorder.commit([Finished(call=record) for record in made])
-    control.store.tags.add([("tagged", "order", "4711", "", "shop", "parse.rows")], NOON)
+    control.store.tags.add([("tagged", "order", "4711", "", "shop", "parse.rows", "tagged")], NOON)
 
     def selected(ran_by: str, tag: str = "") -> set[str]:
         which = selecting(control, CallFilter(network="billing"), tag, ran_by)

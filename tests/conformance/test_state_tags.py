@@ -22,11 +22,11 @@ SAVE = "store.save"
 
 
 def given(run: str, name: str, value: str, network: str = "shop") -> TagRow:
-    return run, name, value, "", network, SAVE
+    return run, name, value, "", network, SAVE, run
 
 
 def from_input(run: str, name: str, value: str) -> TagRow:
-    return run, name, "", value, "shop", SAVE
+    return run, name, "", value, "shop", SAVE, run
 
 
 def found(store: Store, *selector: str, network: str = "", limit: int = 10) -> list[str]:
@@ -116,15 +116,14 @@ def test_a_key_finds_its_run_also_after_a_renaming(store: Store) -> None:
     assert [match.key for match in store.tags.matches(("k-1",), "", 10)] == ["k-1"]
 
 
-def test_tags_of_a_queued_run_follow_a_renamed_network(store: Store) -> None:
+def test_tags_follow_a_renamed_network(store: Store) -> None:
     stores.apply(store, stores.shop())
     record(store, "a", "a")
     in_future = stores.NOON + timedelta(days=36500)
     store.tags.add([given("a", "order", "1"), given("b", "order", "1")], in_future)
     store.renaming.network("shop", "mall", [])
-    assert [found(store, "1", network=name) for name in ("shop", "mall")] == [["a"], ["b"]]
-    store.traffic.recorder.commit([Finished(call=stores.call("a2", run_id="a", network="mall"))])
     assert found(store, "1", network="mall") == ["b", "a"]
+    assert "b" not in found(store, "1", network="shop")
 
 
 def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:

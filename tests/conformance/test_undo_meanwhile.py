@@ -12,7 +12,7 @@ from flowctl.errors import Conflict
 from flowctl.model.states import Desired
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import renamed_queues, undo
+from flowctl.services.networks import recipes, undo
 from flowctl.state.store import Store
 from tests import stores
 
@@ -31,9 +31,9 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
 
 @pytest.mark.quick
 def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
-    # `announce` is the last step before the transaction.
+    # `check_links` runs after the plan, and before the transaction.
     monkeypatch.setattr(
-        renamed_queues, "announce", lambda *_: processors.request(control, "store", Desired.PAUSED)
+        recipes, "check_links", lambda *_: processors.request(control, "store", Desired.PAUSED)
     )
     undo.undo(control)
     assert processors.find(control, "parse").spec.concurrency == 1
@@ -42,9 +42,7 @@ def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.Mo
 
 @pytest.mark.quick
 def test_the_same_object_is_a_conflict(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        renamed_queues, "announce", lambda *_: processors.scale(control, "parse", "5")
-    )
+    monkeypatch.setattr(recipes, "check_links", lambda *_: processors.scale(control, "parse", "5"))
     with pytest.raises(Conflict, match="processor parse changed since then"):
         undo.undo(control)
     assert processors.find(control, "parse").spec.concurrency == 5

@@ -336,7 +336,7 @@ def test_waiting_ends_when_nothing_is_queued_or_on_record(control: Control) -> N
         run.check()
 
 
-def test_a_key_is_refused_after_a_cancellation_and_free_after_a_purge(control: Control) -> None:
+def test_a_key_is_free_after_a_purge_and_after_a_cancellation(control: Control) -> None:
     socket = set_up(control, network())
     (purged,) = calls.send(control, socket, ONE, SendOptions(key="purged"))
     queues.purge(control, WORK)
@@ -344,8 +344,9 @@ def test_a_key_is_refused_after_a_cancellation_and_free_after_a_purge(control: C
     assert end_of(control, purged) == ("queued", "")
     (cancelled,) = calls.send(control, socket, ONE, SendOptions(key="cancelled", delay=3600))
     cancellations.cancel(control, cancelled)
-    with pytest.raises(Refused, match=f"the key belongs to call {cancelled}, which was cancelled"):
-        calls.send(control, socket, ONE, SendOptions(key="cancelled"))
+    (again,) = calls.send(control, socket, ONE, SendOptions(key="cancelled"))
+    assert again != cancelled
+    assert again in [message.id for message in control.broker.peek(WORK)]
 
 
 def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) -> None:

@@ -222,7 +222,7 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
         "d" * 32, socket="mail.do", status=CallStatus.FAILED, failure=failure, version=4
     )
     ran.control.store.traffic.recorder.commit([other])
-    ran.control.store.tags.add([(RUN, "order", "17", "", "shop", "parse.do")], ran.clock.now())
+    ran.control.store.tags.add([(RUN, "order", "17", "", "shop", "parse.do", RUN)], ran.clock.now())
 
     async def play(screen: Screen) -> None:
         await screen.press("9", "\\")

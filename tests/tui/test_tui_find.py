@@ -8,7 +8,9 @@ def test_a_run_is_found_and_opened(home: Home) -> None:
     store = home.control.store
     store.traffic.recorder.commit([stores.finished_commit("a" * 32)])
     call = store.traffic.calls.get("a" * 32)
-    store.tags.add([(call.run_id, "order", "2026/47 11", "", "shop", call.socket)], stores.NOON)
+    store.tags.add(
+        [(call.run_id, "order", "2026/47 11", "", "shop", call.socket, call.id)], stores.NOON
+    )
 
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":find 4712")

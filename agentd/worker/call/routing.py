@@ -48,6 +48,7 @@ from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
+from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
@@ -129,6 +130,7 @@ class CallRoute:
     """Additional fields of each CALL frame, by the type of the processor."""
     queues: Mapping[str, str] = field(default_factory=dict)
     """The queues to which the function may send, by socket."""
+    names: SocketNames = NO_NAMES
     priority: str = ""
     """For messages that have none."""
     rank: int = 1
@@ -217,7 +219,9 @@ def _route(
 
 def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
     """Add the calls that the function sent to a commit; raises NoTarget."""
-    found = sent_calls(message, outcome.sends, route.network, route.queues, outcome.finished_at)
+    found = sent_calls(
+        message, outcome.sends, route.network, route.queues, outcome.finished_at, names=route.names
+    )
     finished.sent += tuple(call for call, _ in found)
     finished.outgoing += tuple(outgoing for _, outgoing in found)
     finished.may_repeat = any(send.task_id for send in outcome.sends)

@@ -15,6 +15,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
+from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.names import own_call_id, receiver_of
@@ -53,7 +54,13 @@ class NoTarget(InvalidInput):
 
 
 def sent_calls(
-    parent: Message, sends: Sends, network: str, queues: Mapping[str, str], at: datetime
+    parent: Message,
+    sends: Sends,
+    network: str,
+    queues: Mapping[str, str],
+    at: datetime,
+    *,
+    names: SocketNames = NO_NAMES,
 ) -> list[tuple[Call, Outgoing]]:
     """Return the record and the message of each send; `queues` are those of the network's sockets.
 
@@ -64,12 +71,18 @@ def sent_calls(
     """
     found: dict[CallId, tuple[Call, Outgoing]] = {}
     for index, send in enumerate(sends):
-        socket = _target(send, network, queues)
+        # Celery and Django choose among the present queues.
+        moved = None if send.task_id else names.present.get(send.socket)
+        socket = moved or _target(send, network, queues)
         queue = queues[socket]
+        # From the name in the code, as its executor has derived the ID.
+        scope = f"{network}.{send.socket}"
+        if send.key:
+            scope = names.key_scopes.get(send.socket, scope)
         call_id = CallId(
             own_call_id(network, send.task_id)
             if send.task_id
-            else sent_id(parent.id, index, queue, send.key)
+            else sent_id(parent.id, index, scope, send.key)
         )
         if send.task_id and (send.is_repeat or call_id == parent.id or call_id in found):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
@@ -128,5 +141,5 @@ def _target(send: Send, network: str, queues: Mapping[str, str]) -> str:
     raise NoTarget(
         f'cannot send to "{socket}": network {network} has no such socket'
         + (f' (the nearest is "{near}")' if near else "")
-        + "; if it is new or was renamed, apply the app again, with its module in `include`"
+        + "; if it is new, apply the app again, with its module in `include`"
     )

@@ -7,6 +7,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from agentd.containers.setup import SCRATCH, VALUES, check_environment, launcher, python_command
 from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity
@@ -67,6 +69,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
             "home": spec.original.network if spec.original else identity.network,
             "prefix": f"{spec.original.user}-" if spec.original else "",
         },
+        "key_scopes": assignment.names.key_scopes,
         "overrides": {
             socket.task.name: socket.task.code
             for socket in assignment.sockets
@@ -96,7 +99,8 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
         return False  # a promotion: the canary serves until the worker is replaced
     if was.generation == now.generation and was.spec.env != now.spec.env:
         return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
-    return setup_of(before, identity) != setup_of(after, identity)
+    # The names in running code keep the scopes of their keys.
+    return setup_of(replace(before, names=after.names), identity) != setup_of(after, identity)
 
 
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:

@@ -165,6 +165,7 @@ class Triage:
             linked=assignment.linked.get(socket.name, frozenset()),
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,
+            names=assignment.names,
             priority=(priority := socket.default_priority(inbound)),
             rank=rank_of(priority),
             has_lane=socket.name in self.separate,

@@ -149,7 +149,7 @@ def _call_socket(
     with session.control(timeout=limit) as control:
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
-        ids = target.ids(options.key, range(len(payloads)))
+        ids = target.ids(control, options, range(len(payloads)))
         if is_async:
             calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
@@ -20,6 +21,9 @@ from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
+from flowctl.services.runs import tagged_cancellations
+from flowctl.services.runs.tagged_cancellations import OpenRun
+from flowctl.text.formatting import plural
 
 app = command_app()
 
@@ -41,21 +45,37 @@ def cancel(
         ),
     ] = False,
     tag: Tagged = None,
+    only_tagged: Annotated[
+        bool,
+        typer.Option(
+            "--only-tagged",
+            help="With --tag, cancel only the calls that received the tag, and those that they sent.",
+        ),
+    ] = False,
     yes: Yes = False,
 ) -> None:
     """Cancel queued or running calls.
 
     Cancelled calls are not retried, and go neither to error plugs (`!>`) nor to dead letters.
-    With --tag, the whole runs that have not ended are cancelled; several only after a confirmation.
+    With --tag, the whole runs that have not ended are cancelled. A confirmation is needed for several
+    runs, and for a run that also has other values of the tag.
     """
     session = session_of(ctx)
     if bool(names) == bool(tag):
         raise InvalidInput("give either call IDs or --tag", remedy="flowctl ls calls --unfinished")
+    if only_tagged and (whole or not tag):
+        raise InvalidInput("--only-tagged needs --tag, without --run", remedy="remove an option")
     with session.control() as control:
         if not names:
-            names = [f"run/{run}" for run in cancellations.open_runs(control, selector(tag))]
-            if len(names) > 1:
-                session.confirm(f"Cancel {len(names):,} runs?", yes=yes)
+            runs = tagged_cancellations.open_runs(control, selector(tag))
+            _confirm(session, runs, only_tagged=only_tagged, yes=yes)
+            if only_tagged:
+                tagged = tagged_cancellations.request_tagged(control, runs)
+                silent = cancellations.await_workers(control, tagged)
+                for gone in tagged:
+                    _report(session, control, gone, silent)
+                return
+            names = [f"run/{run.id}" for run in runs]
         # All are requested first, so that the workers are awaited only once.
         requested = {name: _request(control, name, whole=whole) for name in names}
         begun = [found for found in requested.values() if not isinstance(found, FlowError)]
@@ -68,6 +88,17 @@ def cancel(
             _report(session, control, found, silent)
 
         for_each(names, report)
+
+
+def _confirm(session: Session, runs: Sequence[OpenRun], *, only_tagged: bool, yes: bool) -> None:
+    """Ask before several runs are cancelled, or work that the tag does not name."""
+    what = plural(len(runs), "run")
+    others = "" if only_tagged else tagged_cancellations.other_work(runs)
+    if others:
+        question = f"This also ends {others}, which --only-tagged spares. Cancel {what}?"
+        session.confirm(question, yes=yes)
+    elif len(runs) > 1:
+        session.confirm(f"Cancel {'the tagged calls of ' if only_tagged else ''}{what}?", yes=yes)
 
 
 def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled | FlowError:

@@ -38,8 +38,8 @@ def processor(
 ) -> None:
     """Rename a processor; its workers continue, and waiting messages move to its new queues.
 
-    Plugs, canvases and deployments of its network follow. Recorded calls keep the old name, and so do the
-    keys of `send --key`: a send that is repeated after the renaming runs again.
+    Plugs, canvases and deployments of its network follow, as do keys, webhooks and recorded calls. Senders
+    may still use the old name.
     """
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
@@ -67,7 +67,7 @@ def network(
     """Rename a network with everything in it; waiting messages move to its new queues.
 
     Its workers are replaced after their running calls. Accounts and tokens that are limited to the network
-    follow it. Recorded calls keep the old name. A `send --key` that is repeated after the renaming runs again.
+    follow it, as do keys, webhooks and recorded calls. Senders may still use the old name.
     """
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:

@@ -59,8 +59,10 @@ def target_of(control: Control, word: str) -> balancing.SendTarget:
     kind, slash, rest = word.partition("/")
     if slash and kind in ("function", "functions"):
         return balancing.target_of(control, rest)
-    socket = sockets.find(control, rest if slash and kind in ("socket", "sockets", "so") else word)
-    return balancing.SendTarget(sockets=[socket], scope=socket.queue)
+    socket = sockets.find_target(
+        control, rest if slash and kind in ("socket", "sockets", "so") else word
+    )
+    return balancing.SendTarget(sockets=[socket], scope=socket.scope_of_keys)
 
 
 def ids_of(lines: Iterable[str]) -> Iterator[str]:
@@ -149,7 +151,7 @@ def call_each(
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
             chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
-            ids = target.ids(options.key, [position])
+            ids = target.ids(control, options, [position])
             with within(limit or None):
                 flight.add(requester.send(chosen.popleft(), [payload], options, ids=ids))
             flight.print(AHEAD - 1)

@@ -53,7 +53,7 @@ class Sender:
         control, target = self.control, piping.target_of(self.control, self.address)
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one socket", remedy="name the socket")
-        ids = target.ids(self.options.key, range(self.sent, self.sent + len(payloads)))
+        ids = target.ids(control, self.options, range(self.sent, self.sent + len(payloads)))
         try:
             if self.broadcast:
                 sent = balancing.broadcast(control, target.sockets, payloads, self.options)

@@ -97,6 +97,10 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     """Workers that did not confirm the cancellation in time: they may still start calls of the run."""
     older_workers: tuple[str, ...] = ()
     """Always empty; a key of the JSON output."""
+    only: tuple[CallId, ...] | None = None
+    """The cancelled calls, if the rest of the run continues."""
+    left: int = 0
+    """With `only`: their outputs that continue, because they wait behind a plug or in a join."""
 
 
 class CancelledCall(Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, Processor, Socket
+from flowctl.model.networks.name_history import NO_NAMES, SocketNames
 from flowctl.model.networks.secret import Secret
 
 
@@ -32,6 +33,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """The arguments that plugs of other networks fill, by socket that joins by a field."""
     queues: dict[str, str] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
+    names: SocketNames = NO_NAMES
+    """What differs from `queues` after renamings and moves."""
     priorities: dict[str, tuple[str, ...]] = {}
     """The priorities that have a separate queue, by the queue of a socket or inbound plug."""
     secrets: tuple[Secret, ...] = ()

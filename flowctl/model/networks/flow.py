@@ -538,6 +538,13 @@ class Socket(Record, frozen=True, kw_only=True):
     timed_at: datetime
     """Start of its schedule; the intervals of `every` begin here."""
     task: Task | None = None
+    key_scope: str = ""
+    """Its first queue, or another lasting name; empty if a program of 0.5.0 has added the socket."""
+
+    @property
+    def scope_of_keys(self) -> str:
+        """The text from which the IDs of its calls with keys are derived."""
+        return self.key_scope or self.queue
 
     def default_priority(self, inbound: Plug | None) -> str:
         """Return the priority of messages that have none, in its queue or that of one of its plugs."""

@@ -1,35 +1,90 @@
-"""Renamed plugs and rerouted tasks, whose messages move to the queue of the new name."""
+"""Renamed plugs and moved tasks, whose messages follow to the queue of the new name."""
 
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Mapping
 
 from msgspec import structs
 
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_name
+from flowctl.model.networks.nodes import SOURCELESS
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.recipe.changes.diff import Action, Changes
 
 
 def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
-    """Return the new name of each plug that only changes its name or its argument, by old name.
+    """Return the new name of each moved socket, and of each plug that only changes its name or its argument.
 
     Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the name
     of the plug, so those from before and after the change would never meet. Plugs into other networks have no
-    queue. The socket of an application's task that moves to another processor counts as renamed too.
+    queue. The task of an application also counts as moved if its new socket exists already.
     """
-    meeting = {
+    meeting, moved = _waiting_for_all(target), moves(changes)
+    plugs = {
+        plug_name(old): plug_name(new)
+        for old, new in _replaced_plugs(changes, moved)
+        if not old.gather and new.target not in meeting and not leaves_network(old)
+    }
+    return _rerouted(changes, target) | moved | plugs
+
+
+def moves(changes: Changes) -> dict[str, str]:
+    """Return the new name of each socket that moves to another processor, by old name.
+
+    A socket moves if exactly one is removed and one added with its name, for the same function of the same code.
+    """
+    removed, added = _sockets(changes, "remove"), _sockets(changes, "add")
+    return {
+        old[0]: added[nature][0]
+        for nature, old in removed.items()
+        if len(old) == 1 and len(added[nature]) == 1
+    }
+
+
+def meeting_plugs(changes: Changes, present: NetworkSpec) -> list[PlugSpec]:
+    """Return the plugs whose values are matched by their name, and which get another because a socket moves."""
+    meeting, moved = _waiting_for_all(present), moves(changes)
+    return [
+        old
+        for old, _ in _replaced_plugs(changes, moved)
+        if (old.gather or old.target in meeting) and moved.keys() & {old.source, old.target}
+    ]
+
+
+def _waiting_for_all(network: NetworkSpec) -> set[str]:
+    return {
         f"{processor.name}.{socket.name}"
-        for processor in target.processors
+        for processor in network.processors
         for socket in processor.sockets
         if socket.wait_all
     }
-    return _rerouted(changes, target) | {
-        plug_name(old): plug_name(new)
-        for old, new in _replaced_plugs(changes)
-        if not old.gather and old.target not in meeting and not leaves_network(old)
+
+
+def _sockets(changes: Changes, action: Action) -> defaultdict[tuple[object, ...], list[str]]:
+    """Return the names of the removed or added sockets that run code, by what they run."""
+    owners = {
+        change.name: change.before if action == "remove" else change.after
+        for change in changes.of("processor")
     }
+    found = defaultdict[tuple[object, ...], list[str]](list)
+    for change in changes.of("socket", action):
+        socket = change.before or change.after
+        owner = owners.get(change.name.partition(".")[0])
+        if not (isinstance(socket, SocketSpec) and isinstance(owner, ProcessorSpec)):
+            continue
+        if owner.type not in SOURCELESS and socket.name != OTHER_TASKS:
+            found[socket.name, socket.task, *_code_of(owner)].append(change.name)
+    return found
+
+
+def _code_of(processor: ProcessorSpec) -> tuple[object, ...]:
+    """Return what identifies the code of a processor, apart from its version."""
+    source = processor.source
+    user = processor.original.user if processor.original else ""
+    place = source.kind, source.url, source.path, source.module, source.application
+    return processor.type, user, *place, source.code, source.command
 
 
 def _rerouted(changes: Changes, target: NetworkSpec) -> dict[str, str]:
@@ -56,7 +111,7 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     ]
     return [
         (old, new)
-        for old, new in (*_replaced_plugs(changes), *updated)
+        for old, new in (*_replaced_plugs(changes, {}), *updated)
         if old.target == new.target
         and old.argument
         and new.argument
@@ -64,20 +119,31 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     ]
 
 
-def _replaced_plugs(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
-    """Return each removed plug with an added one that differs only in its name, or else also in its argument."""
+def _replaced_plugs(changes: Changes, moved: Mapping[str, str]) -> list[tuple[PlugSpec, PlugSpec]]:
+    """Return each removed plug with an added one that differs only in its name, or else also in its argument.
+
+    Its ends may be sockets that have `moved`.
+    """
     removed, added = _specs(changes, "remove"), _specs(changes, "add")
     pairs = []
     for nature in (_without_name, _without_argument):
         free = defaultdict[PlugSpec, list[PlugSpec]](list)
         for new in added:
             free[nature(new)].append(new)
-        found = [(old, free[nature(old)].pop(0)) for old in removed if free[nature(old)]]
+        wanted = [(old, free[nature(_with_ends(old, moved))]) for old in removed]
+        found = [(old, same.pop(0)) for old, same in wanted if same]
         matched = {old for old, _ in found}
         removed = [old for old in removed if old not in matched]
         added = [new for rest in free.values() for new in rest]
         pairs += found
     return pairs
+
+
+def _with_ends(plug: PlugSpec, moved: Mapping[str, str]) -> PlugSpec:
+    source, target, gather = (
+        moved.get(end, end) for end in (plug.source, plug.target, plug.gather)
+    )
+    return structs.replace(plug, source=source, target=target, gather=gather)
 
 
 def _without_name(plug: PlugSpec) -> PlugSpec:

@@ -70,6 +70,8 @@ def failure_text(call: Call) -> str:
 
 def describe_cancellation(gone: Cancelled) -> str:
     """Return a sentence about the cancellation of a run and what it affects."""
+    if gone.only is not None:
+        return _describe_tagged(gone)
     met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
     known = ", ".join(plural(count, noun) for count, noun in met if count)
     if gone.unconfirmed:
@@ -77,6 +79,17 @@ def describe_cancellation(gone: Cancelled) -> str:
             known and f" ({known})"
         )
     return f"run {gone.run_id} cancelled{known and f': {known}'}; none of its calls will start"
+
+
+def _describe_tagged(gone: Cancelled) -> str:
+    what = f"{plural(gone.calls, 'tagged call')} of run {gone.run_id}"
+    if gone.unconfirmed:
+        text = _describe_unconfirmed(what, gone.unconfirmed)
+    else:
+        text = f"{what} cancelled; the rest of the run continues"
+    if gone.left:
+        text += f"; not cancelled: {plural(gone.left, 'output')} waiting behind a plug or in a join"
+    return text
 
 
 def cancelled_call(gone: CancelledCall) -> str:

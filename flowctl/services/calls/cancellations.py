@@ -13,28 +13,22 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from flowctl.clock import SystemClock
-from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound, Refused, TimedOut
-from flowctl.model.calls.call_queries import CallFilter, Cancelled, CancelledCall
+from flowctl.errors import BrokerUnavailable, NotFound, Refused, TimedOut
+from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import calls
-from flowctl.services.calls.run_progress import missing_calls
 from flowctl.services.control import Control
-from flowctl.services.records import call_changes, call_selectors
+from flowctl.services.records import call_changes
 from flowctl.services.waiting import ConditionState
-from flowctl.text.formatting import plural
 
 T = TypeVar("T")
 
 CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
-
-MOST_RUNS = 10_000
-"""Runs that may match the selector of a cancellation."""
 
 _TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
 
@@ -58,39 +52,6 @@ def cancel_run(control: Control, name: str) -> Cancelled:
     """
     gone = request_run(control, name)
     return run_outcome(gone, await_workers(control, [gone]))
-
-
-def cancel_tagged(control: Control, selector: Selector) -> list[Cancelled]:
-    """Cancel the `open_runs` of a selector, and return the outcomes."""
-    requested = [request_run(control, run) for run in open_runs(control, selector)]
-    silent = await_workers(control, requested)
-    return [run_outcome(gone, silent) for gone in requested]
-
-
-def open_runs(control: Control, selector: Selector) -> list[RunId]:
-    """Return the runs that match a selector and may have calls left, newest first.
-
-    Raises:
-        InvalidInput: it is empty.
-        NotFound: no run matches.
-        Refused: all have ended, or they are more than `MOST_RUNS`.
-    """
-    control.refuse_readonly()
-    if not selector:
-        raise InvalidInput("no tag given", remedy="give a tag such as order=4711")
-    found = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
-    if len(found) > MOST_RUNS:
-        raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
-    left = [run for run in found if _may_continue(run, control.store.traffic.calls.run(run))]
-    if not left:
-        raise Refused(f"nothing to cancel: {plural(len(found), 'run')} with this tag ended already")
-    return left
-
-
-def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
-    """Return whether a run may have calls left; without the record of its first call, that is unknown."""
-    is_open = any(call.status not in TERMINAL for call in found) or missing_calls(found) != 0
-    return is_open or run_id not in (str(call.id) for call in found)
 
 
 def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:

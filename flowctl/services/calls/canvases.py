@@ -123,7 +123,8 @@ def prepare(
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
-    ids = call_ids(f"{home}.canvas", options.key, range(first, first + len(payloads)))
+    scope = control.store.renaming.history().network_scope(home) if options.key else home
+    ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
     name, attributes = name_of(program), run_attributes(options)
     canvases = [
         Canvas(
@@ -239,7 +240,9 @@ def resolve_canvas(
     """
     check(program)
     socket_names = {node.socket for _, node in nodes(program) if isinstance(node, Step)}
-    found = {name: sockets.find(control, _address(name, network)) for name in sorted(socket_names)}
+    found = {
+        name: sockets.find_target(control, _address(name, network)) for name in sorted(socket_names)
+    }
     for name, socket in found.items():
         if isinstance(socket, EntrySocket):
             raise InvalidInput(
@@ -247,6 +250,8 @@ def resolve_canvas(
                 remedy="connect it with plugs",
             )
     homes = {socket.network for socket in found.values()}
+    if network and network not in homes:  # the sender may know a former name
+        network = control.store.renaming.history().present(f"{network}.").removesuffix(".")
     home = network or (homes.pop() if len(homes) == 1 else object_names.the_network(control))
     named = {
         name: socket.name if socket.network == home else f"{socket.network}/{socket.name}"

@@ -30,7 +30,7 @@ from flowctl.services.monitoring.flow_graphs import (
     depths_at,
     queue_samples,
 )
-from flowctl.services.networks import renamed_queues, versions
+from flowctl.services.networks import versions
 from flowctl.services.records import retention
 from flowctl.text.formatting import clock_time, duration
 
@@ -94,14 +94,11 @@ class _Name:
 
 def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Name, ...]:
     """Return the names of a network since a moment, in order: records keep the name of their time."""
-    events = control.store.events.list(
-        kind="queue", action=renamed_queues.ACTION, since=moment, newest=True, limit=_PAGE
-    )
     found, until = [], control.clock.now()
-    for event in reversed(events):
-        if event.note == f"{network}.":
-            found.append(_Name(network, event.at, until))
-            network, until = event.object.removesuffix("."), event.at
+    for change in reversed(control.store.renaming.history().renamings):
+        if change.new == f"{network}." and change.at >= moment:
+            found.append(_Name(network, change.at, until))
+            network, until = change.old.removesuffix("."), change.at
     return (_Name(network, moment, until), *reversed(found))
 
 

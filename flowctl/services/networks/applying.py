@@ -188,7 +188,7 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
         comments.write(control, spec)
 
     change_log.on_renamed(control, "flowctl apply -", act, changes)
-    renamed_queues.follow_soon(control)
+    renamed_queues.follow_changes(control, changes)
 
 
 def _refresh(control: Control, planned: Plan, action: str) -> Applied:

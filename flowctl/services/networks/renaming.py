@@ -1,6 +1,6 @@
 """Rename processors and networks while they run; waiting messages move along.
 
-Calls that were recorded before keep the old name. One entry of the change log is written, whose undo renames
+Calls that were recorded before keep the old name, and are listed under both. One entry of the change log is written, whose undo renames
 the object back.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import datetime
 
 from msgspec import structs
 
@@ -17,7 +18,6 @@ from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.secret import Secret
 from flowctl.recipe.changes.diff import diff, differences
-from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.load.new_names import renamed_network
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
@@ -158,14 +158,14 @@ def _check_use(control: Control, network: str, old: str, new: str) -> None:
     network_edits.edit(control, network, lambda spec: renamed_network(spec, old, new))
 
 
-def change_renamed(control: Control, names: Mapping[str, str], spec: NetworkSpec) -> None:
+def change_renamed(
+    control: Control, names: Mapping[str, str], spec: NetworkSpec, as_of: datetime | None = None
+) -> None:
     """Rename processors of a network, then make it match `spec`; the transaction is that of the caller."""
     flows, network = control.store.flows, spec.name
     for old, new in names.items():
         renamed_uses.rename_processor(control, network, old, new)
-    changes = diff(flows.spec(network), spec)
-    renamed_queues.announce(control, network, renames_in(changes, spec))
-    flows.apply(changes, expect=None)
+    flows.apply(diff(flows.spec(network), spec), expect=None, as_of=as_of)
 
 
 def _for_network(control: Control, old: str, new: str) -> list[Secret]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from operator import attrgetter
 
 from msgspec.structs import replace
@@ -39,6 +40,31 @@ def find(control: Control, address: str) -> Socket:
         if entry := embedded.entry(control, network, name):
             return entry
         raise
+
+
+def find_target(control: Control, address: str) -> Socket:
+    """Return the socket for a send, as `find` does; a former address leads to the present socket."""
+    try:
+        return find(control, address)
+    except NotFound as error:
+        if (present := present_address(control, address)) == address:
+            raise
+        with suppress(NotFound):
+            return find(control, present)
+        raise error from None
+
+
+def present_address(control: Control, address: str) -> str:
+    """Return the present address of a socket or processor that was renamed or moved; else the address itself."""
+    network, name = split(control, address)
+    history = control.store.renaming.history()
+    networks = {network} if network else {item.old.partition(".")[0] for item in history.renamings}
+    inner = name if "." in name else f"{name}."
+    former = {f"{item}.{inner}" for item in networks}
+    found = {history.present(old) for old in former} - former
+    # Without a network, only a new name inside of one tells something.
+    found = {new for new in found if network or new.partition(".")[2] != inner}
+    return found.pop().removesuffix(".").replace(".", "/", 1) if len(found) == 1 else address
 
 
 def as_shown(control: Control, socket: Socket) -> Socket:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 
 from msgspec import Struct, to_builtins
 from msgspec.structs import replace
@@ -24,7 +25,6 @@ from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import Desired
 from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert
-from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.editing.draft_edits import with_new_names
 from flowctl.recipe.load.new_names import in_turn
 from flowctl.services import change_log
@@ -184,7 +184,12 @@ def _is_operated(change: Difference) -> bool:
 
 
 def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
-    change_log.check_locks(control, entry.objects)
+    history = control.store.renaming.history()
+    # A queue of the trash keeps its name.
+    target = shift.target if is_trash(shift.target) else history.present(shift.target, entry.at)
+    source = shift.source if is_trash(shift.source) else history.present(shift.source, entry.at)
+    shift = replace(shift, source=source, target=target)
+    change_log.check_locks(control, (*entry.objects, f"queue/{source}"))
     if again:
         _shift_again(control, entry, shift)
         return
@@ -258,14 +263,12 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
     planned = _plan(control, entry, again=again)
     recipes.check_links(control, planned.changes)
     _refuse_invalid(control, entry, planned, verb="redo" if again else "undo", force=force)
-    plugs = renames_in(planned.changes, planned.spec)
-    if not planned.changes.names:  # else plugs are renamed after their processors
-        renamed_queues.announce(control, entry.network, plugs)
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
         is_current = control.store.revision() == revision
-        _carry_out(control, planned if is_current else _plan(control, entry, again=again))
+        current = planned if is_current else _plan(control, entry, again=again)
+        _carry_out(control, current, control.clock.now() if again else entry.at)
         if planned.changes.names:
             result = change_log.described_changes(planned.changes)
         else:
@@ -273,8 +276,7 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         return None, _entry(control, entry, result, again=again)
 
     control.store.journal.keep(work)
-    if planned.changes.names or plugs:
-        renamed_queues.follow_soon(control)
+    renamed_queues.follow_changes(control, planned.changes)
 
 
 def _plan(control: Control, entry: Entry, *, again: bool) -> _UndoPlan:
@@ -310,18 +312,18 @@ def _refuse_invalid(
         refuse_while_waiting(queues.count_waiting(control, gone), entry.network, remedy)
 
 
-def _carry_out(control: Control, planned: _UndoPlan) -> None:
-    """Change the network, in the transaction of the change log."""
+def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:
+    """Change the network, in the transaction of the change log; sockets get their IDs of that time."""
     flows, name = control.store.flows, planned.spec.name
     if planned.target is None:
         flows.delete_network(name)
         return
     before = planned.present
     if planned.changes.names:
-        renaming.change_renamed(control, planned.changes.names, planned.spec)
+        renaming.change_renamed(control, planned.changes.names, planned.spec, as_of)
         before = control.store.journal.desired_state(name)
     else:
-        flows.apply(planned.changes, expect=None)
+        flows.apply(planned.changes, expect=None, as_of=as_of)
     before = before or DesiredState(spec=NetworkSpec(name=name), requested={})
     control.store.journal.restore(name, planned.target, before)
 

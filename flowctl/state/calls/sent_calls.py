@@ -5,7 +5,7 @@ So they count in their run at once, and a key that is on record is not sent a se
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import structs
 
@@ -14,6 +14,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
+from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -27,6 +28,7 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
     """Record the `sent` calls of these outcomes, and remove from the outcomes those that were sent before."""
     first: dict[str, Call] = {}
     for sender in senders:
+        _reuse_keys(database, sender)
         for call in sender.sent:
             first.setdefault(call.id, call)
     # A client's send with a key and a delay has no record, and must not be overtaken.
@@ -53,6 +55,29 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
     """Give new IDs to the sent calls whose own are on record."""
     source = sender.call.id, str(sender.call.started_at), str(sender.call.attempt)
     ids = {old: CallId(descendant_id(old, "again", old, *source)) for old in repeats}
+    _replace_ids(sender, ids)
+    new = set(ids.values())
+    write_calls(database, [call for call in sender.sent if call.id in new], FIRST)
+    note_sends(database, sender.call.network, ids.items())
+
+
+def _reuse_keys(database: Database, sender: Finished) -> None:
+    """Give each send with a key the ID of the latest call of that key, or a new one if that was cancelled unstarted."""
+    own = {call.id for call in sender.sent}
+    keyed = {
+        o.message.id: o.delay for o in sender.outgoing if o.message.keyed and o.message.id in own
+    }
+    if not keyed:
+        return
+    keys, network = ReusedKeys(database), sender.call.network
+    ids = keys.present(network, list(keyed))
+    cancelled = keys.cancelled_unstarted(network, list(ids.values()))
+    if free := {first: last for first, last in ids.items() if last in cancelled}:
+        ids |= keys.renew(network, free, max(keyed[first] for first in free))
+    _replace_ids(sender, {first: last for first, last in ids.items() if first != last})
+
+
+def _replace_ids(sender: Finished, ids: Mapping[CallId, CallId]) -> None:
     sender.sent = tuple(structs.replace(call, id=ids.get(call.id, call.id)) for call in sender.sent)
     sender.outgoing = tuple(
         structs.replace(sent, message=structs.replace(sent.message, id=ids[sent.message.id]))
@@ -60,9 +85,6 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
         else sent
         for sent in sender.outgoing
     )
-    new = set(ids.values())
-    write_calls(database, [call for call in sender.sent if call.id in new], FIRST)
-    note_sends(database, sender.call.network, ids.items())
 
 
 def note_sends(database: Database, network: str, calls: Collection[tuple[str, str]]) -> set[str]:

@@ -249,6 +249,7 @@ class SocketRow(Table):
     spec = JsonColumn(SocketSpec)
     queue = TextField()
     timed_at = TimeColumn()
+    key_scope = TextField(default="")
 
 
 class PlugRow(Table):
@@ -260,6 +261,26 @@ class PlugRow(Table):
     target = TextField()
     spec = JsonColumn(PlugSpec)
     queue = TextField()
+
+
+class NameChangeRow(Table):
+    """The history of names; `network` is the present name of that of the object."""
+
+    seq = BigIntegerField()
+    at = TimeColumn()
+    network = TextField()
+    old = TextField()
+    new = TextField()
+    keeps_keys = BooleanField()
+
+
+class SocketIdentityRow(Table):
+    """The ID of each socket that was ever added; one that is added again has the same `key_scope`."""
+
+    id = TextField(primary_key=True)
+    network = TextField()
+    key_scope = TextField()
+    at = TimeColumn()
 
 
 class NodeRow(Table):

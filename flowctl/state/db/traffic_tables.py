@@ -107,9 +107,22 @@ class RunTagRow(Table):
     network = TextField()
     socket = TextField()
     at = TimeColumn()
+    call_id = TextField(default="")
 
     class Meta:
         primary_key = False
+
+
+class ReusedKeyRow(Table):
+    """Keys whose first call was cancelled before it started, with the call that has the key now."""
+
+    network = TextField()
+    first_id = TextField()
+    call_id = TextField()
+    at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("first_id", "network")
 
 
 class OutboxRow(Table):

@@ -27,7 +27,7 @@ from flowctl.state.db.tables import (
     SocketRow,
     WorkerRow,
 )
-from flowctl.state.networks import flow_queries, network_links
+from flowctl.state.networks import flow_queries, name_changes, network_links
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.queue_traits import priorities
 
@@ -66,6 +66,7 @@ def _of_network(
     secrets = _secrets(database, network, [*processors, *known.values()])
     commits = _running_commits(database, network, list(known.values()))
     queues = select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network)
+    former = name_changes.socket_names(database, network)
     made, all_queues, divided = [], dict(queues), priorities(database)
     for deployment in deployments:
         own = {socket.name for socket in sockets if socket.processor == deployment.processor}
@@ -87,6 +88,7 @@ def _of_network(
                 ),
                 linked={name: linked[name] for name in own & by_field & linked.keys()},
                 queues=all_queues,
+                names=former,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),
                 canary=canaries.get(deployment.processor),

@@ -41,7 +41,7 @@ from flowctl.state.db.tables import (
     SocketRow,
 )
 from flowctl.state.db.traffic_tables import JournalRow
-from flowctl.state.networks import agent_requests
+from flowctl.state.networks import agent_requests, name_changes
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.networks.removal import forget_sockets, retire
@@ -72,6 +72,7 @@ def _network(database: Database, network: str, change: Change) -> None:
             "pages": spec.pages,
         }
         insert(database, NetworkRow, [row])
+        name_changes.take(database, f"{network}.")
     else:
         values = {"strategy": spec.strategy, "description": spec.description, "pages": spec.pages}
         update(database, NetworkRow, [NetworkRow.name == network], **values)
@@ -227,6 +228,8 @@ def _socket(database: Database, network: str, change: Change) -> None:
         "spec": spec,
         "queue": queue,
     }
+    if change.action == "add":
+        values["key_scope"] = name_changes.take(database, queue)
     before = cast("SocketSpec | None", change.before)
     if not (before and spec.schedule and spec.schedule.has_times_of(before.schedule)):
         values["timed_at"] = database.clock.now()

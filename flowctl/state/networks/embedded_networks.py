@@ -18,14 +18,13 @@ from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert, with_edited
-from flowctl.recipe.changes.renames import renames
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update
 from flowctl.state.db.tables import NetworkRow, ProcessorRow
 from flowctl.state.networks import flow_queries, network_links
-from flowctl.state.networks.apply_changes import carry_out
 from flowctl.state.networks.changed_plugs import update_waiting_calls
 from flowctl.state.networks.locks import locks
+from flowctl.state.networks.moved_sockets import carry_out_all
 
 _SPEC = ProcessorRow.spec.cast("TEXT")
 
@@ -112,10 +111,7 @@ def renew_copies(database: Database, user: str, changes: Changes | None = None) 
     further = with_edited(diff(present, after), after, edited)
     if further.is_empty:
         return
-    for old, new in renames(further, after).items():
-        record(database, "plug", old, "renaming", new, user)  # the scheduler moves their messages
-    for change in further.changes:
-        carry_out(database, user, change)
+    carry_out_all(database, further)
     update_waiting_calls(database, further)
     network_links.check_links(database, further)
     bump_revision(database, user)

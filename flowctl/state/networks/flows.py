@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 from msgspec import structs
@@ -47,8 +48,9 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow, TaskRow
 from flowctl.state.networks import embedded_networks, flow_queries, network_links
-from flowctl.state.networks.apply_changes import carry_out, request_processor, write_comments
+from flowctl.state.networks.apply_changes import request_processor, write_comments
 from flowctl.state.networks.changed_plugs import update_waiting_calls
+from flowctl.state.networks.moved_sockets import carry_out_all
 from flowctl.state.networks.removal import delete_network, remove_if_idle
 
 
@@ -142,8 +144,17 @@ class Flows(Repository):
         return find(self.database, Plug, PlugRow, "plug", name, network)
 
     @writing
-    def apply(self, changes: Changes, *, expect: int | None, recipe: str = "") -> Network:
+    def apply(
+        self,
+        changes: Changes,
+        *,
+        expect: int | None,
+        recipe: str = "",
+        as_of: datetime | None = None,
+    ) -> Network:
         """Apply all changes, or none, and return the network.
+
+        Changes that restore an earlier state have its time in `as_of`: sockets get their former IDs.
 
         Raises:
             Conflict: the network is not at revision `expect`, or its existence contradicts `changes`.
@@ -154,8 +165,7 @@ class Flows(Repository):
             return self.network(changes.network)
         self._protect_rollout(changes)
         changes = embedded_networks.with_copies(self.database, changes)
-        for change in changes.changes:
-            carry_out(self.database, changes.network, change)
+        carry_out_all(self.database, changes, as_of)
         update_waiting_calls(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, changes.network)
@@ -270,8 +280,7 @@ class Flows(Repository):
             return present
         self._check_plugs(network, changes)
         self._protect_rollout(changes)
-        for change in changes.changes:
-            carry_out(self.database, network, change)
+        carry_out_all(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, network)
         embedded_networks.update_copies(self.database, changes)

@@ -17,7 +17,8 @@ from peewee import SQL, Case, fn
 from flowctl.errors import Conflict
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
-from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows
+from flowctl.model.networks.name_history import NameHistory, covers
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows, look_up
 from flowctl.state.db.database import (
     Database,
     Repository,
@@ -29,13 +30,15 @@ from flowctl.state.db.database import (
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, expire, select, update, within
 from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
-from flowctl.state.db.traffic_tables import CallRow, EventRow, HeldCallRow, RunTagRow, TimerRow
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, RunTagRow, TimerRow
+from flowctl.state.networks import name_changes
 
 FEW = 500
 """Runs that a query of calls names one by one."""
-_COLUMNS = ("run_id", "name", "value", "input_value", "network", "socket", "at")
+_COLUMNS = ("run_id", "name", "value", "input_value", "network", "socket", "call_id", "at")
 _MATCH = (RunTagRow.run_id, RunTagRow.network, RunTagRow.socket, RunTagRow.at)
 _READS_INPUTS = "SELECT has_column_privilege('run_tag', 'input_value', 'SELECT')"
+_REUSED = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0}"
 _HAS_NO_CALL = ~fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.run_id == RunTagRow.run_id))
 _RENAMED_WITHIN = timedelta(days=1)
 """The age up to which tags of unrecorded runs follow a renamed network; to check all would take long."""
@@ -78,7 +81,15 @@ class Tags(Repository):
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
         rows = [
-            (target, name, value, "".join(from_input), home if home in others else network, socket)
+            (
+                target,
+                name,
+                value,
+                "".join(from_input),
+                home if home in others else network,
+                socket,
+                target,
+            )
             for target, source in sources.items()
             for home, name, value, *from_input in select(database, fields, row.run_id == source)
             if value or from_input
@@ -90,10 +101,19 @@ class Tags(Repository):
         """Return the tags of a run that this account may read, by name."""
         row = RunTagRow
         fields = [row.name, row.value, *[row.input_value] * _reads_inputs(self.database)]
-        rows = select(self.database, fields, row.run_id == run_id, order=fields, limit=limit)
+        query = row.select(*fields).where(row.run_id == run_id).distinct()
+        rows = self.database.rows(query.order_by(*fields).limit(limit))
         # A tag that is both given and in the input counts as given: its row is the later one.
         found = {(name, "".join(values)): not values[0] for name, *values in rows if any(values)}
         return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
+
+    @reading
+    def receivers(self, run_id: str) -> list[tuple[Tag, str]]:
+        """Return each tag of a run that this account may read with a call that received it; empty if unknown."""
+        row = RunTagRow
+        values = [row.value, row.input_value] if _reads_inputs(self.database) else [row.value]
+        rows = select(self.database, [row.call_id, row.name, *values], row.run_id == run_id)
+        return [(Tag(name, "".join(own)), call_id) for call_id, name, *own in rows if any(own)]
 
     @reading
     def known_runs(self, runs: Sequence[str]) -> set[str]:
@@ -186,25 +206,18 @@ class _Search:
     def newest(self, network: str, limit: int) -> list[Match]:
         """Return the newest matches, one for each run."""
         first, *others = self._selector
+        history = name_changes.history(self._database)
+        names = [network, *(span.name.removesuffix(".") for span in history.spans(f"{network}."))]
         found = self.few() if others or network else None
         if found is None:
             where = [self.includes(term, RunTagRow.run_id) for term in others]
-            found = self._of_runs(first, limit, *where, *within(RunTagRow, network=network))
+            where += [RunTagRow.network.in_(names)] if network else []
+            found = self._of_runs(first, limit, *where)
             found += [] if others else self._keyed[first]
         if network:
-            found = [m for m in found if m.network == network] + self._continued(found, network)
+            found = [m for m in found if _is_in(history, m, network)]
         by_run = {match.run_id: match for match in found}  # the match of a key comes later
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
-
-    def _continued(self, found: Sequence[Match], network: str) -> list[Match]:
-        """Return the matches from before a renaming whose runs have calls under the present name."""
-        if not (others := [match for match in found if match.network != network]):
-            return []
-        names = {name for (name,) in select(self._database, [NetworkRow.name])}
-        former = [match for match in others if match.network not in names]
-        of_runs = CallRow.run_id.in_([match.run_id for match in former])
-        calls = set(select(self._database, [CallRow.run_id, CallRow.network], of_runs))
-        return [match for match in former if (match.run_id, network) in calls]
 
     def few(self) -> list[Match] | None:
         """Return all matches; None if each part of the selector has more than `FEW`."""
@@ -252,6 +265,13 @@ class _Search:
         return tagged | {match.run_id for match in self._keyed[term]}
 
 
+def _is_in(history: NameHistory, match: Match, network: str) -> bool:
+    """Return whether a match is in a network, perhaps under a former name of it."""
+    return (
+        network == match.network or history.present(f"{match.network}.", match.at) == f"{network}."
+    )
+
+
 def _has(row: Any, column: str, term: str) -> Any:
     name, value = split_term(term)
     # SQLite uses a partial index only for queries that repeat its condition.
@@ -281,17 +301,25 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     row, scopes = SocketRow, list[tuple[str, str]]()
     tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
     modules = {task[:3]: task[3] for task in tasks}
-    sockets = select(database, [row.network, row.processor, row.task, row.queue])
-    for network, processor, task, queue in sockets:
-        scopes += [(queue, queue), (f"{network}.canvas", "")]
+    history = name_changes.history(database)
+    fields = [row.network, row.processor, row.task, row.queue, row.key_scope]
+    sockets = select(database, fields)
+    homes = {network: history.network_scope(network) for network in {own[0] for own in sockets}}
+    for network, processor, task, queue, scope in sockets:
+        scopes += [(scope or queue, queue), (f"{homes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
-            scopes += [(f"function/{place}/{module}.{task}", queue) for place in ("", network)]
+            places = "", homes[network]
+            scopes += [(f"function/{place}/{module}.{task}", queue) for place in places]
     if with_webhooks:
         scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
-    is_renaming = EventRow.kind == "queue", SQL("kind <> 'call'"), EventRow.action == "renaming"
-    changes = select(database, [EventRow.object, EventRow.note], *is_renaming, order=[EventRow.id])
-    for old, new in reversed(changes):
-        scopes += {
-            (old + name[len(new) :], queue) for name, queue in scopes if name.startswith(new)
-        }
-    return [KeyedCall(keyed_call_id(scope, key), queue) for scope, queue in dict.fromkeys(scopes)]
+    for change in reversed(history.renamings):
+        if not change.keeps_keys:
+            scopes += {
+                (change.old + name[len(change.new) :], queue)
+                for name, queue in scopes
+                if covers(change.new, name)
+            }
+    calls = {keyed_call_id(scope, key): queue for scope, queue in scopes}
+    reused = look_up(database, _REUSED, [(id_,) for id_ in calls])
+    calls |= {latest: calls[first] for first, latest in reused}
+    return [KeyedCall(id_, queue) for id_, queue in calls.items()]

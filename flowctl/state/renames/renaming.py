@@ -1,8 +1,7 @@
 """Renames networks and processors in place.
 
-Their rows keep their IDs, so requests, schedules, replaced code and locks stay as they are. Values in joins
-are renamed with them, and plugs and canvases of other networks refer to the new name (`renamed_links`).
-Messages are moved afterwards, by the events that are written here (`services.renames`).
+Their rows keep their IDs, so requests, schedules, replaced code, locks, keys and webhooks stay as they are. Plugs and
+canvases of other networks refer to the new name (`renamed_links`). Waiting work follows by `name_changes`.
 """
 
 from __future__ import annotations
@@ -11,12 +10,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from msgspec import structs
-from peewee import Value, fn
 
 from flowctl.errors import Conflict
 from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
+from flowctl.model.networks.name_history import NameHistory
 from flowctl.model.networks.naming import (
     kept_name,
     leaves_network,
@@ -33,10 +32,10 @@ from flowctl.recipe.load.new_names import (
     renamed_processor,
     with_own_steps,
 )
-from flowctl.state.calls.held_calls import lock_held
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import (
     bump_revision,
     count,
@@ -58,26 +57,25 @@ from flowctl.state.db.tables import (
     WorkerRow,
 )
 from flowctl.state.db.traffic_tables import (
-    FireRow,
-    FiringRow,
     GatheringRow,
-    HeldCallRow,
     SlotRow,
     TaskEntryRow,
 )
-from flowctl.state.networks import embedded_networks, flow_queries
+from flowctl.state.networks import embedded_networks, flow_queries, name_changes
 from flowctl.state.networks.apply_changes import new_version
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.records import tags
 from flowctl.state.renames import renamed_copies, renamed_links
 
-RENAMING = "renaming"
-"""The action of the events that name queues whose messages have to move."""
-
 
 class Renaming(Repository):
-    """New names for networks and processors."""
+    """New names for networks and processors, and the history of all names."""
+
+    @reading
+    def history(self) -> NameHistory:
+        """Return all changes of names."""
+        return name_changes.history(self.database)
 
     @reading
     def users(self, address: str) -> list[str]:
@@ -122,7 +120,6 @@ class Renaming(Repository):
             }
             place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
-        _rename_values(self.database, f"{network}.{old}", f"{network}.{new}")
         joins = wait_all_sockets(processor.spec for processor in found)
         names = {}
         for plug in plugs:
@@ -140,7 +137,8 @@ class Renaming(Repository):
         workers = exactly(WorkerRow, network=network, processor=old)
         update(self.database, WorkerRow, workers, processor=new)
         if sockets:  # the plugs of a network that is used as a processor keep their queues
-            self._announce("queue", f"{network}.{old}.", f"{network}.{new}.", network)
+            name_changes.rename(self.database, f"{network}.{old}.", f"{network}.{new}.")
+        name_changes.confirm_names(self.database, network)
         record(self.database, "processor", new, "renamed", f"formerly {old}", network)
         bump_revision(self.database, network)
 
@@ -176,11 +174,8 @@ class Renaming(Repository):
         values = {"name": name, "spec": changed, "queue": plug_queue(network, changed)}
         where = exactly(PlugRow, network=network, name=was)
         update(self.database, PlugRow, where, **values, **write_stamp(self.database))
-        moved = [HeldCallRow.queue == plug_queue(network, spec)]
-        if not leaves_network(spec):
-            update(self.database, HeldCallRow, moved, queue=values["queue"])
         if name != was and not leaves_network(spec):
-            self._announce("plug", was, name, network)
+            name_changes.rename(self.database, f"{network}.{was}", f"{network}.{name}")
 
     @writing
     def network(self, old: str, new: str, secrets: Sequence[Secret]) -> None:
@@ -207,8 +202,10 @@ class Renaming(Repository):
         where = exactly(NetworkRow, name=old)
         update(self.database, NetworkRow, where, name=new, **write_stamp(self.database))
         for table in (SocketRow, PlugRow):
-            _rename_prefix(self.database, table.queue, old, new, table.network == new)
-        _rename_values(self.database, old, new)
+            is_own = table.network == new
+            name_changes.rename_in(self.database, table.queue, f"{old}.", f"{new}.", is_own)
+        name_changes.rename(self.database, f"{old}.", f"{new}.")
+        name_changes.confirm_names(self.database, new)
         delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
         update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new)
         tags.rename_network(self.database, old, new)
@@ -222,27 +219,27 @@ class Renaming(Repository):
             raise Conflict("a secret was added meanwhile", remedy="try again")
         follow_network(self.database, old, new)
         ProjectFiles(self.database).rename(old, new)
-        self._announce("queue", f"{old}.", f"{new}.", new)
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)
 
     @writing
-    def return_values(self, beginning: str) -> int:
-        """Send values back to their queues that were joined under a former name; return their number.
+    def return_values(self, sockets: Sequence[str]) -> int:
+        """Send values back to their queues that were joined under these former names; return their number.
 
-        A worker stores such values until it has read the new name of its processor.
+        A worker stores such values until it has read the new name of its socket.
         """
-        inside = (SlotRow.socket >= beginning) & (SlotRow.socket < f"{beginning[:-1]}/")
-        if not (found := load_values(self.database, inside)):
+        found = [
+            value
+            for some in chunks(sockets)
+            for value in load_values(self.database, SlotRow.socket.in_(some))
+        ]
+        if not found:
             return 0
         take(self.database, [call for call, _ in found])
-        inside = (GatheringRow.socket >= beginning) & (GatheringRow.socket < f"{beginning[:-1]}/")
-        delete(self.database, GatheringRow, inside)
+        for some in chunks(sockets):
+            delete(self.database, GatheringRow, GatheringRow.socket.in_(some))
         put(self.database, [(slot.message.id, _to_queue(slot)) for _, slot in found])
         return len(found)
-
-    def _announce(self, kind: str, old: str, new: str, network: str) -> None:
-        record(self.database, kind, old, RENAMING, new, network)
 
 
 def _to_queue(slot: Slot) -> Outgoing:
@@ -256,22 +253,3 @@ def _check_names(known: set[str], kind: str, old: str, new: str) -> None:
         raise Conflict(f'{kind} "{old}" was deleted or renamed meanwhile', remedy="try again")
     if new in known:
         raise Conflict(f'{kind} "{new}" exists', remedy="choose another name")
-
-
-def _rename_values(database: Database, old: str, new: str) -> None:
-    """Rename the sockets of waiting values, of held calls and of fired due times."""
-    for table in (SlotRow, GatheringRow, FiringRow, FireRow):
-        _rename_prefix(database, table.socket, old, new)
-    lock_held(database, [old])
-    # A queue of a plug keeps its name unless the network is renamed.
-    is_moved = [HeldCallRow.queue == HeldCallRow.socket] if "." in old else []
-    _rename_prefix(database, HeldCallRow.queue, old, new, *is_moved)
-    for column in (HeldCallRow.limit_name, HeldCallRow.socket):
-        _rename_prefix(database, column, old, new)
-
-
-def _rename_prefix(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
-    """Replace the beginning of names such as `shop.price.total`."""
-    inside = (column >= f"{old}.") & (column < f"{old}/")  # `.` is followed by `/`
-    changed = Value(new).concat(fn.SUBSTR(column, len(old) + 1))
-    database.change(column.model.update({column: changed}).where(inside, *where))

@@ -172,7 +172,7 @@ def test_a_tag_repeats_its_run_from_the_beginning_once(control: Control) -> None
     record(control, "a")
     record(control, "a1", "a", parent="a", socket="store.save")
     record(control, "b")
-    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows")], NOON)
+    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows", "a")], NOON)
     (repeat,) = replay_plans.carry_out(control, plan(control, "", "4711"))
     record(control, repeat.id, replays="a")
     again = plan(control, "", "order=4711")
@@ -183,7 +183,7 @@ def test_a_replay_that_is_interrupted_after_a_send_has_its_tags(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     record(control, "a")
-    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows")], NOON)
+    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows", "a")], NOON)
     publish = publishing.publish
 
     def interrupted(*arguments: Any) -> None:

@@ -140,7 +140,7 @@ def test_lines_are_followed_if_their_run_gets_its_tag_later(control: Control) ->
 
     def arrivals() -> Iterator[list[logs.Line]]:
         yield [line("before", "r1"), line("of another run", "r2")]
-        control.store.tags.add([("r1", "order", "7", "", "shop", "p.take")], NOW)
+        control.store.tags.add([("r1", "order", "7", "", "shop", "p.take", "r1")], NOW)
         yield [line("after", "r1")]
         yield [line("last", "r1")]
 

@@ -1,0 +1,149 @@
+"""What the names of networks, processors, sockets and plugs have meant over time. Pure.
+
+Queues, records of calls and the code of senders contain the names of their time. The history of names leads
+from each of these to the object that has another name now, and back.
+
+Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a network,
+`shop.price.` for a processor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from itertools import pairwise
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flowctl.model.networks.naming import DEAD
+
+
+class NameChange(Struct, frozen=True, kw_only=True):
+    """An object got another name, or took a name that another one had before."""
+
+    seq: int
+    at: datetime
+    old: str
+    new: str
+    """Empty if another object took the name `old`."""
+    keeps_keys: bool
+    """Whether the object that has the name now was there before, with keys. False for renamings by 0.5.0."""
+
+
+class Span(NamedTuple):
+    """A name and a period: after `since`, up to and including `until`. None is an open end."""
+
+    name: str
+    since: datetime | None = None
+    until: datetime | None = None
+
+
+class SocketNames(Struct, frozen=True):
+    """What the functions of a network need to send to sockets that were renamed or moved."""
+
+    present: dict[str, str] = {}
+    """The present name of a socket, by each former one."""
+    key_scopes: dict[str, str] = {}
+    """The scope of the keys for each former or present name, if it is not the queue of that name."""
+
+
+NO_NAMES = SocketNames()
+
+
+def covers(whole: str, name: str) -> bool:
+    """Return whether a name is `whole` itself, its dead letters, or inside it.
+
+    >>> covers("shop.", "shop.price.total"), covers("shop.a.b", "shop.a.b.dead"), covers("shop.a.b", "shop.a.bc")
+    (True, True, False)
+    """
+    if whole.endswith("."):
+        return name.startswith(whole)
+    return name in (whole, whole + DEAD)
+
+
+def _replaced(name: str, old: str, new: str) -> str:
+    return new + name[len(old) :] if covers(old, name) else name
+
+
+class NameHistory:
+    """All changes of names, in their order."""
+
+    def __init__(self, changes: Sequence[NameChange]) -> None:
+        self.changes = changes
+        self.renamings = [change for change in changes if change.new]
+
+    def present(self, name: str, at: datetime | None = None) -> str:
+        """Return the present name of the object that a name meant at a time, or means now.
+
+        A name means its object also after a renaming, until another object takes it.
+        """
+        found = name
+        for change in self.changes:
+            if change.new:
+                found = _replaced(found, change.old, change.new)
+            elif covers(change.old, name) and (at is None or change.at < at):
+                found = name
+        return found
+
+    def former(self, names: Iterable[str]) -> dict[str, tuple[str, datetime]]:
+        """Return the names that still mean one of these objects, each with the present name and the time of its change."""
+        present = set(names)
+        return {
+            old: (name, at)
+            for name in sorted(present if self.renamings else ())
+            for old, at in self._earlier(name).items()
+            if old not in present and self.present(old) == name
+        }
+
+    def spans(self, name: str) -> list[Span]:
+        """Return the names and periods under which the calls of a network, processor or socket are recorded.
+
+        Those of a processor include the earlier calls of tasks that moved into it.
+        """
+        if self.present(name) != name:  # a former name selects the calls that have it
+            return [Span(name)]
+        found = [span for old in self._earlier(name) for span in self._periods(old, name)]
+        return [
+            *self._periods(name, name),
+            *(span for span in found if not covers(name, span.name)),
+        ]
+
+    def _periods(self, old: str, name: str) -> list[Span]:
+        """Return the periods in which `old` meant the object that is now `name`, or one inside it."""
+        taken = {change.at for change in self.changes if not change.new and covers(change.old, old)}
+        return [
+            Span(old, since, until)
+            for since, until in pairwise([None, *sorted(taken), None])
+            if covers(name, self.present(old, until))
+        ]
+
+    def _earlier(self, name: str) -> dict[str, datetime]:
+        """Return the names that an object or its parts may have had, each with the time of its last change."""
+        found: dict[str, datetime] = {}
+        for change in reversed(self.renamings):
+            for later in (name, *found):
+                if covers(change.new, later):
+                    found.setdefault(_replaced(later, change.new, change.old), change.at)
+                elif covers(later, change.new) and not covers(later, change.old):
+                    found.setdefault(change.old, change.at)
+        found.pop(name, None)
+        return found
+
+    def key_scope(self, name: str) -> str:
+        """Return the text from which the IDs of calls with keys are derived: the first name of the object.
+
+        If another object had that name before, a number distinguishes the two.
+        """
+        for change in reversed(self.changes):
+            is_followed = bool(change.new) and change.keeps_keys
+            is_added = not change.new and not change.keeps_keys
+            if is_followed and covers(change.new, name):
+                name = _replaced(name, change.new, change.old)
+            elif (is_followed or is_added) and covers(change.old, name):
+                return f"{name}#{change.seq}"
+        return name
+
+    def network_scope(self, network: str) -> str:
+        """Return the same as `key_scope` for a network."""
+        return self.key_scope(f"{network}.").replace(".", "")

@@ -1,0 +1,52 @@
+"""The IDs of the calls that a send with an idempotency key starts, or repeats."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from flowctl.clock import within
+from flowctl.errors import StateDenied, StateUnavailable
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.ids import CallId, call_ids
+from flowctl.model.networks.flow import Socket
+from flowctl.services.control import Control
+
+TIMEOUT = 2.0
+"""Seconds that a send with a key waits for the database."""
+
+
+def ids_of_send(
+    control: Control,
+    socket: Socket,
+    options: SendOptions,
+    positions: Iterable[int],
+    scope: str = "",
+) -> list[CallId]:
+    """Return the IDs of the calls at these positions of a send; `scope` replaces that of the socket's keys.
+
+    A key whose call was cancelled before it started gets a new call.
+    """
+    ids = call_ids(scope or socket.scope_of_keys, options.key, positions)
+    if not options.key:
+        return ids
+    control.may_send(socket.network, socket.name)
+    keys, network = control.store.traffic.keys, socket.network
+    present = {id_: id_ for id_ in ids}
+    # Messages are accepted while the database is unavailable. Callers cannot use a key again.
+    with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
+        present = keys.present(network, ids)
+        cancelled = keys.cancelled_unstarted(network, list(present.values()))
+        # A worker that has not confirmed the cancellation may have started the call.
+        unconfirmed = control.store.worker_reports.unconfirmed_workers
+        open_ = {
+            position for position in {*cancelled.values()} if position and unconfirmed(position)
+        }
+        free = {
+            first: last
+            for first, last in present.items()
+            if last in cancelled and cancelled[last] not in open_
+        }
+        if free:
+            present |= keys.renew(network, free, options.delay)
+    return [present[id_] for id_ in ids]

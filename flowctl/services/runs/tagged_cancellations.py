@@ -1,0 +1,184 @@
+"""Cancels by tags: the whole runs that have them, or only the calls that received them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from msgspec import Struct
+
+from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.calls.call_queries import CallFilter, Cancelled
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.calls.tags import Selector, Tag
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning import tagged_calls
+from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls.run_progress import missing_calls
+from flowctl.services.control import Control
+from flowctl.services.records import call_selectors
+from flowctl.text.formatting import first_of, plural
+
+MOST_RUNS = 10_000
+"""Runs that may match the selector of a cancellation."""
+
+
+class OpenRun(Struct, frozen=True, kw_only=True):
+    """A run that a selector has matched, or in which such a run continues, and that may have calls left."""
+
+    id: RunId
+    calls: Sequence[Call]
+    tagged: frozenset[str] | None
+    """The calls that received the tags or have the key, with their descendants; None if that is not recorded."""
+    others: Sequence[str]
+    """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
+
+
+def cancel(
+    control: Control, selector: Selector, *, only_tagged: bool = False, force: bool = False
+) -> list[Cancelled]:
+    """Cancel the `open_runs` of a selector, or only their tagged calls, and return the outcomes.
+
+    Raises:
+        Refused: a run also contains other work, and neither option is set.
+    """
+    runs = open_runs(control, selector)
+    if (others := other_work(runs)) and not (only_tagged or force):
+        raise Refused(
+            f"nothing was cancelled: that would also end {others}",
+            remedy="set `only_tagged` to cancel only the tagged calls, or `force` for the whole runs",
+        )
+    if only_tagged:
+        requested = request_tagged(control, runs)
+    else:
+        requested = [cancellations.request_run(control, run.id) for run in runs]
+    silent = cancellations.await_workers(control, requested)
+    return [cancellations.run_outcome(gone, silent) for gone in requested]
+
+
+def other_work(runs: Sequence[OpenRun]) -> str:
+    """Return what the selector does not name, but ends with these runs; empty if nothing."""
+    others = list(dict.fromkeys(text for run in runs for text in run.others))
+    return first_of(others) if others else ""
+
+
+def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
+    """Return the runs that match a selector and may have calls left, newest first.
+
+    If a join by a field continues a run in another one, that counts, too.
+
+    Raises:
+        InvalidInput: it is empty.
+        NotFound: no run matches.
+        Refused: all have ended, or they are more than `MOST_RUNS`.
+    """
+    control.refuse_readonly()
+    if not selector:
+        raise InvalidInput("no tag given", remedy="give a tag such as order=4711")
+    found = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
+    if len(found) > MOST_RUNS:
+        raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
+    keyed = {term: {call.id for call in control.store.tags.keyed_calls(term)} for term in selector}
+    left: dict[RunId, OpenRun] = {}
+    for run in (run for run_id in found for run in _continuing(control, run_id, keyed)):
+        left[run.id] = _combined(left[run.id], run) if run.id in left else run
+    if not left:
+        raise Refused(f"nothing to cancel: {plural(len(found), 'run')} with this tag ended already")
+    return list(left.values())
+
+
+def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
+    """Return a run in which two matching ones continue."""
+    tagged = None if first.tagged is None or second.tagged is None else first.tagged | second.tagged
+    return OpenRun(
+        id=first.id, calls=first.calls, tagged=tagged, others=[*first.others, *second.others]
+    )
+
+
+def _continuing(control: Control, run_id: RunId, keyed: dict[str, set[CallId]]) -> list[OpenRun]:
+    """Return a run and those that continue it, if they are open; `keyed` has the calls of each term as a key."""
+    found: list[Call] = []
+    with suppress(NotFound):
+        found = calls.trace(control, run_id, with_senders=False)
+    runs: dict[RunId, list[Call]] = {run_id: []}
+    for call in found:
+        runs.setdefault(call.run_id, []).append(call)
+    if not (left := {id_: own for id_, own in runs.items() if _may_continue(id_, own)}):
+        return []
+    receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
+    with_key = {run_id, *(call.id for call in found)} & set[str]().union(*keyed.values())
+    others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed))
+    tagged = _tagged(
+        control, found, receivers, {term: with_key & ids for term, ids in keyed.items()}
+    )
+    if with_key:
+        others += tagged_calls.other_keys(found, tagged or with_key)
+    return [OpenRun(id=id_, calls=own, tagged=tagged, others=others) for id_, own in left.items()]
+
+
+def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
+    """Return whether a run may have calls left; without the record of its first call, that is unknown."""
+    is_open = any(call.status not in TERMINAL for call in found) or missing_calls(found) != 0
+    return is_open or run_id not in (str(call.id) for call in found)
+
+
+def _tagged(
+    control: Control,
+    found: Sequence[Call],
+    receivers: Sequence[tuple[Tag, str]],
+    keyed: dict[str, set[str]],
+) -> frozenset[str] | None:
+    """Return the calls that match each term, themselves or by an ancestor; None if that is not recorded."""
+    traffic = control.store.traffic
+    values = [call.id for call in found if call.status is CallStatus.JOINED]
+    joined = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
+    by_term = []
+    for term, with_key in keyed.items():
+        ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
+        if "" in ids:
+            return None
+        # A function gives its tag to the first ID of a key, which may have been used again.
+        latest = traffic.keys.present(found[0].network, ids).values() if found else ids
+        own = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in found}}
+        by_term.append(tagged_calls.with_descendants({*own, *with_key}, found, joined))
+    return frozenset(set.intersection(*by_term))
+
+
+def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
+    """Request the cancellation of the tagged calls of runs; of the whole run if its first call is tagged.
+
+    Raises:
+        Refused: all have ended, or it is not recorded which calls are tagged.
+    """
+    if unknown := [run.id for run in runs if run.tagged is None]:
+        raise Refused(
+            f"nothing was cancelled: an earlier release has tagged run {unknown[0]}, without its calls",
+            remedy=f"cancel them by their IDs: flowctl trace {unknown[0]}",
+        )
+    requested = [
+        cancellations.request_run(control, run.id)
+        if run.id in (run.tagged or ())
+        else _request_calls(control, run, runs)
+        for run in runs
+    ]
+    if not (found := [gone for gone in requested if gone.only is None or gone.only or gone.left]):
+        raise Refused("nothing to cancel: the calls with this tag ended already")
+    return found
+
+
+def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> Cancelled:
+    tagged = run.tagged or frozenset()
+    ended = {call.id for call in run.calls if call.status in TERMINAL}
+    elsewhere = {call.id for other in every if other is not run for call in other.calls}
+    ids = []
+    left = tagged_calls.unrecorded_outputs(run.calls, tagged)
+    for id_ in sorted(tagged - ended - elsewhere):
+        try:
+            ids.append(cancellations.request(control, id_))
+        except Refused:  # it has just ended, or its value waits in a join
+            left += control.store.traffic.calls.get(id_).status not in TERMINAL
+    return Cancelled(
+        run_id=run.id, calls=len(ids), values=0, canvases=0, only=tuple(ids), left=left
+    )

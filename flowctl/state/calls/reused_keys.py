@@ -1,0 +1,84 @@
+"""Keys that are used again because their call was cancelled before it started.
+
+The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the next call
+with the key gets an ID that is derived from the cancelled one, and a row leads from the first ID to it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+
+from peewee import SQL, fn
+
+from flowctl.model.ids import CallId, alone, derived_id, in_network
+from flowctl.model.states import CallStatus
+from flowctl.state.db.bulk_sql import insert_rows, look_up
+from flowctl.state.db.database import Repository, idempotent_writing, reading
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import delete
+from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow
+
+_KEPT = timedelta(days=90)
+"""After the due time of a call without a record; a cancellation is kept as long."""
+_PRESENT = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0} AND network = {1}"
+_RECORD = 'SELECT id, run_id, status, duration, attempt FROM "call" WHERE id = {0}'
+_DROPPED = "SELECT id, seq FROM dropped WHERE id = {0}"
+_REPLACE = (
+    "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
+)
+_NOT_RUN = (CallStatus.QUEUED, CallStatus.WAITING, CallStatus.CANCELLED)
+
+
+class ReusedKeys(Repository):
+    """Which call has a key now."""
+
+    @reading
+    def present(self, network: str, first_ids: Sequence[CallId]) -> dict[CallId, CallId]:
+        """Return the ID of the latest call of each key, by that of its first call."""
+        rows = look_up(self.database, _PRESENT, [(id_, network) for id_ in first_ids])
+        return {id_: id_ for id_ in first_ids} | {row[0]: row[1] for row in rows}
+
+    @reading
+    def cancelled_unstarted(self, network: str, ids: Sequence[CallId]) -> dict[CallId, int]:
+        """Return the calls that were cancelled and have no start on record.
+
+        Each has the position of its cancellation, which workers may still have to confirm; 0 if it has ended.
+        """
+        runs: dict[CallId, str] = {id_: id_ for id_ in ids}
+        ended = set()
+        for id_, run_id, status, duration, attempt in look_up(
+            self.database, _RECORD, [(id_,) for id_ in runs]
+        ):
+            runs[id_] = run_id
+            if duration or attempt > 1 or status not in _NOT_RUN:
+                del runs[id_]
+            elif status == CallStatus.CANCELLED:
+                ended.add(id_)
+        keys = {id_: [run_id, alone(id_)] for id_, run_id in runs.items()}
+        keys = {
+            id_: [*own, *(in_network(network, key) for key in own)] for id_, own in keys.items()
+        }
+        looks = sorted({(key,) for own in keys.values() for key in own})
+        positions = {row[0]: row[1] for row in look_up(self.database, _DROPPED, looks)}
+        found = {}
+        for id_, own in keys.items():
+            if cancellations := [positions[key] for key in own if key in positions]:
+                found[id_] = 0 if id_ in ended else min(cancellations)
+        return found
+
+    @idempotent_writing
+    def renew(
+        self, network: str, cancelled: Mapping[CallId, CallId], delay: float
+    ) -> dict[CallId, CallId]:
+        """Give keys their next calls; `cancelled` and the result have the IDs of calls by those of the first ones."""
+        now = self.database.clock.now()
+        due = micros(now + timedelta(seconds=delay))
+        ids = {first: CallId(derived_id("reused", last)) for first, last in cancelled.items()}
+        rows = [(network, first, id_, due) for first, id_ in sorted(ids.items())]
+        columns = ("network", "first_id", "call_id", "at")
+        insert_rows(self.database, "reused_key", columns, rows, _REPLACE)
+        has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == ReusedKeyRow.call_id))
+        is_old = ReusedKeyRow.network == network, ReusedKeyRow.at < now - _KEPT
+        delete(self.database, ReusedKeyRow, *is_old, ~has_record)
+        return ids

@@ -1,0 +1,21 @@
+"""Locks of joins and of held calls, until the end of the transaction. SQLite has one writer, and needs none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from flowctl.state.db.database import Database
+
+HELD = "held"
+"""With a network, the place of all its held calls."""
+
+
+def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
+    """Lock joins (socket and key) in a fixed order, which prevents deadlocks."""
+    names = sorted(f"{socket}\x1f{key}" for socket, key in places)
+    if database.driver.lock and names:
+        database.execute(
+            "SELECT pg_advisory_xact_lock(hashtextextended(place, 0))"
+            " FROM unnest(%s) WITH ORDINALITY AS places (place, n) ORDER BY n",
+            (names,),
+        )

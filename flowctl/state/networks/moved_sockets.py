@@ -1,0 +1,115 @@
+"""Carries out the changes of a network so that sockets keep their identity when they move, or are restored."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import structs
+
+from flowctl.errors import Refused
+from flowctl.model.networks.naming import plug_name
+from flowctl.recipe.changes.diff import Change, Changes
+from flowctl.recipe.changes.renames import meeting_plugs, moves, renames
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import count, exactly, insert_many, select, update
+from flowctl.state.db.tables import SocketIdentityRow, SocketRow
+from flowctl.state.db.traffic_tables import SlotRow
+from flowctl.state.networks import flow_queries, name_changes
+from flowctl.state.networks.apply_changes import carry_out
+from flowctl.text.formatting import plural
+
+
+def carry_out_all(database: Database, changes: Changes, as_of: datetime | None = None) -> None:
+    """Apply changes, and record the new names of sockets and plugs.
+
+    With `as_of`, added sockets that existed before get the IDs that they had last at that time.
+
+    Raises:
+        Refused: values wait in a join for a plug that a move would give another name.
+    """
+    network = changes.network
+    moved = moves(changes)
+    homes = {name.partition(".")[0] for name in moved.values()}
+    first = [change for change in changes.of("processor", "add") if change.name in homes]
+    if moved:
+        _protect_joins(database, changes)
+    for change in first:
+        carry_out(database, network, change)
+    for old, new in moved.items():
+        _move(database, network, old, new)
+    for change in _after_moves(changes, moved):
+        if change not in first:
+            carry_out(database, network, change)
+    if changes.of("plug", "remove") or changes.of("socket", "remove"):
+        _record_others(database, changes, moved)
+    name_changes.confirm_names(database, network)
+    added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
+    if added:
+        _identify(database, network, added, as_of)
+
+
+def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
+    """Record the IDs of new sockets, or return the former ones: tickets of gathers and webhooks contain them."""
+    row, new = SocketIdentityRow, []
+    fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope]
+    for name, id_, scope in select(database, fields, SocketRow.network == network):
+        if name not in added:
+            continue
+        earlier = row.network == network, row.key_scope == scope, row.at <= as_of
+        former = (
+            select(database, [row.id], *earlier, order=[row.at.desc()], limit=1) if as_of else []
+        )
+        if former:
+            update(database, SocketRow, [SocketRow.id == id_], id=former[0][0])
+        else:
+            new.append(
+                {"id": id_, "network": network, "key_scope": scope, "at": database.clock.now()}
+            )
+    insert_many(database, row, new)
+
+
+def _record_others(database: Database, changes: Changes, moved: dict[str, str]) -> None:
+    """Record the new names of plugs, and of sockets whose messages join those of another one."""
+    network = changes.network
+    for old, new in renames(changes, flow_queries.spec(database, network)).items():
+        if old not in moved:
+            name_changes.rename(database, f"{network}.{old}", f"{network}.{new}")
+
+
+def _move(database: Database, network: str, old: str, new: str) -> None:
+    """Give the row of a socket another name; its ID, and so its webhook, and the scope of its keys stay."""
+    from flowctl.state.accounts.accounts import Accounts  # only now: most changes move nothing
+    from flowctl.state.accounts.tokens import Tokens
+
+    where = exactly(SocketRow, network=network, name=old)
+    values = {"name": new, "processor": new.partition(".")[0], "queue": f"{network}.{new}"}
+    update(database, SocketRow, where, **values)
+    name_changes.rename(database, f"{network}.{old}", f"{network}.{new}")
+    if Accounts(database).current() is None:  # else the server does it
+        Tokens(database).follow_sockets(f"{network}/{old}", f"{network}/{new}")
+
+
+def _after_moves(changes: Changes, moved: dict[str, str]) -> list[Change]:
+    """Return the changes with one update in place of the removal and the addition of each moved socket."""
+    removed = changes.of("socket", "remove")
+    before = {moved[change.name]: change.before for change in removed if change.name in moved}
+    found = []
+    for change in changes.changes:
+        if change.kind == "socket" and change.name in before:
+            update_ = {"action": "update", "before": before[change.name], "fields": ("processor",)}
+            found.append(structs.replace(change, **update_))
+        elif change.kind != "socket" or change.name not in moved:
+            found.append(change)
+    return found
+
+
+def _protect_joins(database: Database, changes: Changes) -> None:
+    """Refuse a move after which waiting values would never meet the others: they are matched by their plug."""
+    network = changes.network
+    for plug in meeting_plugs(changes, flow_queries.spec(database, network)):
+        if waiting := count(database, SlotRow, SlotRow.socket == f"{network}.{plug.target}"):
+            name = plug_name(plug)
+            raise Refused(
+                f"the move would rename the plug {name}, while {plug.target} holds {plural(waiting, 'value')}",
+                remedy=f'give the plug the `name` "{name}", or wait until `flowctl ls joins` lists none',
+            )

@@ -1,0 +1,172 @@
+"""The history of names (`model/networks/name_history.py`), written in the transaction that changes a name.
+
+It does not expire. Work that waits in the database gets the new name at once; messages at the broker and
+timers are moved afterwards (`services/networks/renamed_queues.py`).
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+from operator import and_, or_
+from typing import Any
+
+from peewee import Value, fn
+
+from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
+from flowctl.model.networks.naming import DEAD
+from flowctl.state.db.database import Database
+from flowctl.state.db.place_locks import HELD, lock_places
+from flowctl.state.db.rows import insert, load, record, select, update
+from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
+from flowctl.state.db.traffic_tables import (
+    CallRow,
+    FireRow,
+    FiringRow,
+    GatheringRow,
+    HeldCallRow,
+    SlotRow,
+    TrashRow,
+)
+
+_RENAMING = "renaming"
+"""The action of the events from which schedulers of 0.5.0 learn of new names."""
+
+
+def history(database: Database) -> NameHistory:
+    """Return all changes of names that the account may read."""
+    return NameHistory(load(database, NameChange, NameChangeRow, order=(NameChangeRow.seq,)))
+
+
+def socket_names(database: Database, network: str) -> SocketNames:
+    """Return the former names of the sockets of a network, and the scopes of their keys."""
+    found = history(database)
+    if not found.changes:
+        return NO_NAMES
+    fields = [SocketRow.name, SocketRow.queue, SocketRow.key_scope]
+    rows = select(database, fields, SocketRow.network == network)
+    names = {queue: name for name, queue, _ in rows}
+    scopes = {name: scope or queue for name, queue, scope in rows}
+    former = sorted(found.former(names).items(), key=lambda item: item[1][1])
+    present = {old.partition(".")[2]: names[queue] for old, (queue, _) in former}
+    present = {old: name for old, name in present.items() if old not in scopes}
+    scopes |= {old: scopes[name] for old, name in present.items()}
+    others = {name: scope for name, scope in scopes.items() if scope != f"{network}.{name}"}
+    return SocketNames(present, others)
+
+
+def rename(database: Database, old: str, new: str) -> None:
+    """Record the new name of a queue, or of all that begin with a name and a dot; waiting work follows."""
+    network = new.partition(".")[0]
+    former_network = old.partition(".")[0]
+    if network != former_network:
+        for table in (NameChangeRow, SocketIdentityRow):
+            update(database, table, [table.network == former_network], network=network)
+    _write(database, network, old, new, keeps_keys=True)
+    _rename_waiting(database, old, new, is_network=network != former_network)
+    if old.endswith("."):
+        record(database, "queue", old, _RENAMING, new, network)
+    else:
+        record(database, "plug", old.partition(".")[2], _RENAMING, new.partition(".")[2], network)
+
+
+def take(database: Database, name: str) -> str:
+    """Record the name of a new network (`shop.`) or socket if another one had it; return the scope of its keys."""
+    found = history(database)
+    if found.present(name) != name:
+        _write(database, name.partition(".")[0], name, "", keeps_keys=False)
+        found = history(database)
+    return found.key_scope(name)
+
+
+def confirm_names(database: Database, network: str) -> None:
+    """Record which present names in a network have meant other objects; call it after names have changed."""
+    found = history(database)
+    if not found.renamings:
+        return
+    sockets = select(database, [SocketRow.queue], SocketRow.network == network)
+    plugs = select(database, [PlugRow.name], PlugRow.network == network)
+    names = [f"{network}.", *(queue for (queue,) in sockets)]
+    names += [f"{network}.{name}" for (name,) in plugs]
+    for name in sorted(names):
+        if found.present(name) != name:
+            _write(database, network, name, "", keeps_keys=True)
+            found = history(database)
+
+
+def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: bool) -> None:
+    row = {"network": network, "old": old, "new": new, "keeps_keys": keeps_keys}
+    insert(database, NameChangeRow, [row | {"at": database.clock.now()}])
+
+
+def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool) -> None:
+    """Rename the sockets of waiting values, of held calls, of fired due times and of the trash."""
+    for table in (SlotRow, GatheringRow, FiringRow, FireRow):
+        rename_in(database, table.socket, old, new)
+    lock_places(database, [(HELD, old.partition(".")[0])])
+    # The queue of a plug may begin with the name of a processor, and keep it.
+    is_processor = old.endswith(".") and not is_network
+    is_direct = [HeldCallRow.queue == HeldCallRow.socket] if is_processor else []
+    rename_in(database, HeldCallRow.queue, old, new, *is_direct)
+    for column in (HeldCallRow.limit_name, HeldCallRow.socket):
+        rename_in(database, column, old, new)
+    if is_network:
+        rename_in(database, TrashRow.origin, old, new)
+
+
+def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
+    """Replace a name, or the beginning of names, in a column."""
+    changed = Value(new).concat(fn.SUBSTR(column, len(old) + 1))
+    database.change(column.model.update({column: changed}).where(_covered(column, old), *where))
+
+
+def _covered(column: Any, name: str) -> Any:
+    """Return the condition of `name_history.covers`."""
+    if name.endswith("."):
+        return (column >= name) & (column < f"{name[:-1]}/")  # `.` is followed by `/`
+    return column.in_([name, name + DEAD])
+
+
+def calls_under_all_names(database: Database, network: str, processor: str, socket: str) -> Any:
+    """Return the condition for the calls of a network, processor or socket, also those under former names.
+
+    Empty names match all. None if the present names select exactly these calls.
+    """
+    if not (network or processor or socket):
+        return None
+    found = history(database)
+    if not found.renamings:
+        return None
+    inner = socket or (f"{processor}." if processor else "")
+    networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
+    names = [f"{name}.{inner}" for name in networks]
+    spans = [span for name in names for span in found.spans(name)]
+    # Without those that have no calls any more, queries can use the order of an index again.
+    spans = [span for span in spans if span.name in names or _has_calls(database, span)]
+    if spans == [Span(name) for name in names]:
+        return None
+    conditions = [_in_span(span) for span in spans]
+    if not network:  # deleted networks, and former names of networks
+        own = CallRow.socket == socket if socket else CallRow.processor == processor
+        conditions.append(own & CallRow.network.not_in(networks))
+    either = reduce(or_, conditions, Value(1) == 0)
+    is_consistent = not (socket and processor) or socket.startswith(f"{processor}.")
+    return either if is_consistent else None
+
+
+def _has_calls(database: Database, span: Span) -> bool:
+    return bool(select(database, [CallRow.id], _in_span(span), limit=1))
+
+
+def _in_span(span: Span) -> Any:
+    network, _, inner = span.name.partition(".")
+    processor, _, socket = inner.partition(".")
+    where = [CallRow.network == network]
+    if processor:
+        where.append(CallRow.processor == processor)
+    if socket:
+        where.append(CallRow.socket == inner)
+    if span.since:
+        where.append((CallRow.finished_at > span.since) | CallRow.finished_at.is_null())
+    if span.until:
+        where.append(CallRow.finished_at <= span.until)
+    return reduce(and_, where)

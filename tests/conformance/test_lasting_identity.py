@@ -1,0 +1,298 @@
+"""Keys, webhooks, waiting calls, records and senders follow a renaming or a move, on both databases and brokers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from agentd.worker.call.sent_calls import Send, sent_calls
+from flowctl.config.settings import load
+from flowctl.errors import NotFound, Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Source, SourceKind
+from flowctl.model.states import CallStatus
+from flowctl.recipe.changes.diff import diff
+from flowctl.services import change_log
+from flowctl.services.calls import calls, cancellations
+from flowctl.services.control import Control, open_control
+from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
+from flowctl.services.queues import queues
+from flowctl.services.records import call_pages
+from flowctl.state.db.drivers import Mode
+from flowctl.state.networks.name_changes import socket_names
+from flowctl.state.store import open_store
+from tests import stores
+from tests.stores import apply, outgoing, processor
+
+pytestmark = pytest.mark.quick("embedded")
+
+
+@pytest.fixture
+def shop() -> str:
+    return f"s{new_id()[-8:]}"
+
+
+def together(shop: str, **plug: str) -> NetworkSpec:
+    """Return a network whose tasks share a processor."""
+    plugs = (PlugSpec(source="tasks.take", target="tasks.pay", **plug),)
+    return NetworkSpec(name=shop, processors=(processor("tasks", "pay", "take"),), plugs=plugs)
+
+
+def apart(shop: str, **plug: str) -> NetworkSpec:
+    """Return the same after `pay` has moved."""
+    own = processor("bank", "pay"), processor("tasks", "take")
+    plugs = (PlugSpec(source="tasks.take", target="bank.pay", **plug),)
+    return NetworkSpec(name=shop, processors=own, plugs=plugs)
+
+
+@pytest.fixture
+def control(tmp_path: Path, broker_url: str, state_url: str, shop: str) -> Iterator[Control]:
+    home = {"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": broker_url, "FLOWCTL_STATE": state_url}
+    settings = load(home)
+    settings.paths.make()
+    with open_control(settings) as opened:
+        stores.empty(opened.store)
+        apply(opened.store, together(shop))
+        yield opened.for_user("cli", "flowctl test")
+        for row in queues.rows_of(opened):
+            if row.name.startswith(shop):
+                opened.broker.delete(row.name, if_empty=False)
+
+
+def send(control: Control, address: str, key: str = "k", delay: float = 0.0) -> CallId:
+    options = SendOptions(key=key, delay=delay)
+    return calls.send(
+        control, sockets.find_target(control, address), [Payload(body=b"1")], options
+    )[0]
+
+
+def record(control: Control, name: str, address: str, **fields: object) -> None:
+    network, _, socket = address.partition("/")
+    done = stores.finished_commit(
+        name, run_id=RunId(name), network=network, socket=socket,
+        finished_at=control.clock.now(), **fields,
+    )  # fmt: skip
+    control.store.traffic.recorder.commit([done])
+
+
+def listed(control: Control, **names: str) -> list[str]:
+    return sorted(stores.ids(calls.page(control, CallFilter(**names))[0]))  # type: ignore[arg-type]
+
+
+def waiting(control: Control, queue: str) -> list[str]:
+    return [message.id for message in queues.peek(control, queue)]
+
+
+def test_keys_and_senders_follow_each_new_name(control: Control, shop: str) -> None:
+    first = send(control, f"{shop}/tasks.pay")
+    assert first == keyed_call_id(f"{shop}.tasks.pay", "k")  # as 0.5.0 derives it
+    address = sockets.find(control, f"{shop}/tasks.pay").id
+    apply(control.store, apart(shop))
+    renaming.rename_processor(control, f"{shop}/bank", "till")
+    renaming.rename_network(control, shop, f"{shop}x")
+    control.store.events.expire(control.clock.now() + timedelta(days=1))
+    for network in shop, f"{shop}x":
+        assert send(control, f"{network}/till.pay") == first
+    for former in f"{shop}/tasks.pay", f"{shop}/bank.pay", f"{shop}/bank", "tasks.pay":
+        assert send(control, former) == first
+    assert waiting(control, f"{shop}x.till.pay") == [first] * 7
+    assert sockets.find(control, f"{shop}x/till.pay").id == address
+    assert first in [call.id for call in control.store.tags.keyed_calls("k")]
+
+
+def test_a_socket_that_takes_a_former_name_has_its_own_keys_and_calls(
+    control: Control, shop: str
+) -> None:
+    first = send(control, f"{shop}/tasks.pay")
+    record(control, "before", f"{shop}/tasks.pay")
+    renaming.rename_network(control, shop, f"{shop}x")
+    record(control, "late", f"{shop}/tasks.pay")  # by a worker that had not read the new name
+    apply(control.store, together(shop))
+    record(control, "other", f"{shop}/tasks.pay")
+    assert send(control, f"{shop}/tasks.pay") != first
+    assert listed(control, network=f"{shop}x") == ["before", "late"]
+    assert listed(control, network=shop) == ["other"]
+    apply(control.store, NetworkSpec(name=shop))
+    with pytest.raises(NotFound):
+        send(control, f"{shop}/tasks.pay")
+    renamed_queues.follow(control, is_complete=True)
+    assert waiting(control, f"{shop}x.tasks.pay") == [first]
+
+
+def test_records_are_listed_under_the_present_names(control: Control, shop: str) -> None:
+    record(control, "paid", f"{shop}/tasks.pay")
+    record(control, "taken", f"{shop}/tasks.take")
+    apply(control.store, apart(shop))
+    record(control, "moved", f"{shop}/bank.pay")
+    renaming.rename_network(control, shop, f"{shop}x")
+    for network in "", f"{shop}x":
+        assert listed(control, network=network, socket="bank.pay") == ["moved", "paid"]
+        assert listed(control, network=network, processor="bank") == ["moved", "paid"]
+        assert listed(control, network=network, socket="tasks.take") == ["taken"]
+    assert listed(control, network=f"{shop}x") == ["moved", "paid", "taken"]
+    assert len(list(call_pages.runs(control, f"{shop}x"))) == 3
+
+
+def test_waiting_calls_follow_a_moved_task(control: Control, shop: str) -> None:
+    old = [f"{shop}.{name}" for name in ("tasks.pay", "tasks.pay.dead", "tasks.take-tasks.pay")]
+    queues.ensure(control, old)
+    control.broker.publish([outgoing(queue, queue) for queue in old])
+    delayed = send(control, f"{shop}/tasks.pay", delay=3600)
+    join(control, shop)
+    changes = diff(together(shop), apart(shop))
+    assert affected.count_left_behind(control, changes, apart(shop)) == {}
+    apply(control.store, apart(shop))
+    renamed_queues.follow_changes(control, changes)
+    assert waiting(control, f"{shop}.bank.pay") == [old[0], delayed]
+    assert waiting(control, f"{shop}.bank.pay.dead") == [old[1]]
+    assert waiting(control, f"{shop}.tasks.take-bank.pay") == [old[2]]
+    assert [pile.socket for pile in control.store.traffic.joins.piles()] == [f"{shop}.bank.pay"]
+    assert calls.find(control, "value").status is CallStatus.WAITING
+
+
+def join(control: Control, shop: str) -> None:
+    """Let a value wait at `tasks.pay`."""
+    slot = Slot(socket=f"{shop}.tasks.pay", key="", argument="a", message=stores.message("value"))
+    call = stores.call(
+        "value", network=shop, socket="tasks.pay", status=CallStatus.WAITING, finished_at=None
+    )
+    control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
+    )
+
+
+def test_a_move_does_not_separate_gathered_values(control: Control, shop: str) -> None:
+    apply(control.store, together(shop, gather="tasks.take"))
+    join(control, shop)
+    with pytest.raises(Refused, match=r"would rename the plug tasks\.take-tasks\.pay"):
+        apply(control.store, apart(shop, gather="tasks.take"))
+    apply(control.store, apart(shop, gather="tasks.take", name="tasks.take-tasks.pay"))
+    assert [pile.socket for pile in control.store.traffic.joins.piles()] == [f"{shop}.bank.pay"]
+
+
+def test_a_socket_of_other_code_is_a_new_one(control: Control, shop: str) -> None:
+    address = sockets.find(control, f"{shop}/tasks.pay").id
+    other = processor("bank", "pay", source=Source(kind=SourceKind.PATH, module="b"))
+    apply(control.store, NetworkSpec(name=shop, processors=(other,)))
+    assert sockets.find(control, f"{shop}/bank.pay").id != address
+    with pytest.raises(NotFound):
+        send(control, f"{shop}/tasks.pay")
+
+
+def test_functions_send_to_former_names(control: Control, shop: str) -> None:
+    first = send(control, f"{shop}/tasks.pay")
+    apply(control.store, apart(shop))
+    database = control.store.flows.database
+    names = database.run(lambda: socket_names(database, shop), Mode.SNAPSHOT)
+    known = {"bank.pay": f"{shop}.bank.pay"}
+    for name in "tasks.pay", "bank.pay":
+        sends = (Send(name, "k", 0.0, "{}"),)
+        ((call, sent),) = sent_calls(
+            stores.message("a"), sends, shop, known, stores.NOON, names=names
+        )
+        assert (call.id, call.socket, sent.queue) == (first, "bank.pay", f"{shop}.bank.pay")
+
+
+def test_a_purge_is_undone_after_a_renaming(control: Control, shop: str) -> None:
+    sent = send(control, f"{shop}/tasks.pay")
+    queues.purge(control, f"{shop}.tasks.pay")
+    (purge,) = undo.due(control).entries
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    renaming.rename_network(control, shop, f"{shop}x")
+    undo.undo(control, purge.id)
+    assert waiting(control, f"{shop}x.bank.pay") == [sent]
+
+
+def test_an_undo_returns_the_ids_of_sockets_and_a_new_network_has_others(
+    control: Control, shop: str
+) -> None:
+    def ids() -> set[str]:
+        return {socket.id for socket in control.store.flows.sockets(shop)}
+
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    first, key = ids(), send(control, f"{shop}/bank.pay")
+    spec = control.store.flows.spec(shop)
+    networks.delete(control, shop, force=True)
+    removal = change_log.history(control, limit=1)[0]
+    apply(control.store, spec)
+    assert ids().isdisjoint(first)
+    control.store.flows.delete_network(shop)
+    undo.undo(control, removal.id)
+    assert (ids(), send(control, f"{shop}/bank.pay")) == (first, key)
+
+
+def test_the_key_of_a_call_that_never_ran_is_used_again(control: Control, shop: str) -> None:
+    address, ids = f"{shop}/tasks.pay", list[CallId]()
+    for days in 3, 4, 5:
+        if ids:
+            cancellations.cancel(control, ids[-1])
+        ids.append(send(control, address, delay=days * 86400))
+        assert send(control, address, delay=60) == ids[-1]
+    assert len(set(ids)) == 3
+    control.store.traffic.cancels.forget_dropped(control.clock.now() + timedelta(days=1))
+    assert send(control, address) == ids[-1]
+    assert ids[-1] in [match.run_id for match in control.store.tags.matches(("k",), shop, 5)]
+
+
+def test_the_key_of_an_interrupted_call_is_refused(control: Control, shop: str) -> None:
+    first = send(control, f"{shop}/tasks.pay")
+    cancellations.cancel(control, first)
+    record(control, first, f"{shop}/tasks.pay", status=CallStatus.CANCELLED, duration=0.5)
+    with pytest.raises(Refused, match="was cancelled"):
+        send(control, f"{shop}/tasks.pay")
+
+
+def test_the_renamings_and_keys_of_the_previous_release_stay(
+    state_url: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    is_file = state_url.startswith("sqlite")
+    url = (
+        f"sqlite:///{tmp_path}/old.db" if is_file else request.getfixturevalue("postgres_empty_url")
+    )
+    with closing(open_store(url)) as store:
+        database = store.flows.database
+        database.driver.create()
+        store._schema.migrate_to(39)
+
+        def write() -> None:
+            for statement in _RENAMED_BY_0_5:
+                database.execute(statement)
+
+        database.run(write, Mode.WRITE)
+        store.events.add(
+            [
+                Event(id=0, at=stores.NOON, kind=kind, object=old, action="renaming", note=new, network="shop")
+                for kind, old, new in (("queue", "shop.pay.", "shop.bank."), ("plug", "fee", "tax"))
+            ]
+        )  # fmt: skip
+        store.migrate()
+        history = store.renaming.history()
+        assert history.present("shop.fee") == "shop.tax"
+        assert history.present("shop.pay.refund") == "shop.bank.refund"
+        assert history.present("shop.pay.charge") == "shop.pay.charge"
+        assert history.present("shop.pay.charge", stores.NOON) == "shop.bank.charge"
+        queues_ = ["shop.bank.charge", "shop.pay.charge"]
+        assert [socket.scope_of_keys for socket in store.flows.sockets()] == queues_
+        assert list(map(history.key_scope, queues_)) == queues_
+
+
+_NETWORK = """INSERT INTO network (name, id, receipt, created_at, updated_at, revision, strategy, recipe, description)
+VALUES ('shop', 'n', 'r', 0, 0, 0, '', '', '')"""
+_PROCESSOR = """INSERT INTO processor (network, name, id, receipt, created_at, updated_at, spec, generation,
+    restarts, requested_status, status, error, deployed_cpus, running_cpus)
+VALUES ('shop', 'NAME', 'NAME', 'r', 0, 0, '{}', 1, 0, 'running', 'ready', '', 0, 0)"""
+_SOCKET = """INSERT INTO socket (network, name, id, receipt, created_at, updated_at, processor, task, spec, queue)
+VALUES ('shop', 'NAME.charge', 'NAME', 'r', 0, 0, 'NAME', 'charge', '{"name":"charge"}', 'shop.NAME.charge')"""
+_RENAMED_BY_0_5 = [
+    _NETWORK,
+    *(row.replace("NAME", name) for row in (_PROCESSOR, _SOCKET) for name in ("bank", "pay")),
+]
+"""`pay` was renamed to `bank`, and then added again."""

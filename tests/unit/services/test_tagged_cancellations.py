@@ -1,0 +1,107 @@
+"""A cancellation by tag names the other work that it would end, and can be limited to the tagged calls."""
+
+from __future__ import annotations
+
+import pytest
+
+from agentd.worker.call.sent_calls import Send, sent_calls
+from agentd.worker.call.tags import sent_tags
+from flowctl.errors import Refused
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.ids import RunId, alone, new_id
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import cancellations
+from flowctl.services.control import Control
+from flowctl.services.runs import tagged_cancellations
+from tests import stores
+from tests.stores import NOON
+
+QUEUES = {"store.save": "shop.store.save"}
+
+
+@pytest.fixture
+def me(control: Control) -> Control:
+    stores.apply(control.store, stores.shop())
+    return control.for_user("cli", "flowctl test")
+
+
+def nightly(me: Control, *sends: Send) -> tuple[str, list[str]]:
+    """Record a call whose function has sent others; return its run and their IDs."""
+    run = new_id()
+    found = sent_calls(stores.message(run, run_id=run), sends, "shop", QUEUES, NOON)
+    done = Finished(
+        call=stores.call(run, run_id=RunId(run), outputs=len(found)),
+        sent=tuple(call for call, _ in found),
+        outgoing=tuple(sent for _, sent in found),
+    )
+    me.store.tags.add(sent_tags(done), NOON)
+    me.store.traffic.recorder.commit([done])
+    return run, [sent.message.id for sent in done.outgoing]
+
+
+def reminder(order: int, key: str = "") -> Send:
+    return Send("store.save", key, 3600.0, "{}", tags=(f"order={order}",) if order else ())
+
+
+def dropped(me: Control, run: str, ids: list[str]) -> set[str]:
+    return me.store.traffic.cancels.are_dropped([run, *map(alone, ids)])
+
+
+def test_other_orders_end_only_by_force(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12), reminder(13))
+    with pytest.raises(Refused, match="also end order=11, order=13"):
+        tagged_cancellations.cancel(me, ("order=12",))
+    assert not dropped(me, run, ids)
+    tagged_cancellations.cancel(me, ("order=12",), force=True)
+    assert dropped(me, run, ids) == {run}
+
+
+def test_a_run_of_one_order_ends_whole(me: Control) -> None:
+    run, ids = nightly(me, reminder(12), reminder(0))
+    tagged_cancellations.cancel(me, ("12",))
+    assert dropped(me, run, ids) == {run}
+
+
+def test_only_the_tagged_calls_and_their_descendants_end(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12), reminder(12))
+    child = stores.call(new_id(), run_id=run, parent=ids[1], status=CallStatus.QUEUED)
+    parent = stores.call(ids[1], run_id=run, parent=run, outputs=2)
+    me.store.traffic.recorder.commit([Finished(call=parent, sent=(child,))])
+    (gone,) = tagged_cancellations.cancel(me, ("order=12",), only_tagged=True)
+    assert dropped(me, run, [*ids, child.id]) == {alone(ids[2]), alone(child.id)}
+    assert (gone.calls, gone.left) == (2, 1)
+
+
+def test_a_key_names_one_call_also_when_it_is_used_again(me: Control) -> None:
+    run, ids = nightly(me, reminder(0, "r-11"), reminder(0, "r-12"))
+    with pytest.raises(Refused, match="1 call with another key"):
+        tagged_cancellations.cancel(me, ("r-12",))
+    tagged_cancellations.cancel(me, ("r-12",), only_tagged=True)
+    assert dropped(me, run, ids) == {alone(ids[1])}
+    _, (again,) = nightly(me, reminder(0, "r-11"), reminder(12, "r-12"))
+    assert again not in ids
+    assert nightly(me, reminder(0, "r-12"))[1] == []
+    (gone,) = tagged_cancellations.cancel(me, ("order=12",), only_tagged=True)
+    assert gone.only == (again,)
+
+
+def test_tags_of_an_earlier_release_name_no_call(me: Control) -> None:
+    run, ids = nightly(me, reminder(0))
+    me.store.tags.add([(run, "order", "12", "", "shop", "parse.rows", "")], NOON)
+    with pytest.raises(Refused, match="earlier release"):
+        tagged_cancellations.cancel(me, ("12",), only_tagged=True)
+    assert cancellations.cancel(me, ids[0]).id == ids[0]
+
+
+def test_the_run_that_continues_a_joined_value_ends(me: Control) -> None:
+    run, ids = nightly(me, reminder(0))
+    value = new_id()
+    payment = stores.call(value, run_id=value, status=CallStatus.JOINED)
+    link = Event(id=0, at=NOON, kind="call", object=payment.id, action=JOINED_BY, note=run)
+    me.store.traffic.recorder.commit([Finished(call=payment)])
+    me.store.events.add([link])
+    me.store.tags.add([(payment.id, "pay", "x", "", "shop", "parse.rows", payment.id)], NOON)
+    tagged_cancellations.cancel(me, ("pay=x",))
+    assert dropped(me, run, ids) == {run}
