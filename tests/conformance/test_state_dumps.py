@@ -96,7 +96,8 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, ot
         else:
             part = [part[i] for i in kept]
         older += [json.dumps(part)] if kept else []
-    older.append(dump[-1])
+    rows = sum(line.startswith("[") for line in older)  # without those of later tables
+    older.append(json.dumps(json.loads(dump[-1]) | {"rows": rows}))
     other.dumps.load(iter(older), "dump")
     other.check_schema()
     loaded, dumped = rows_of(dump_lines(other)), rows_of(dump)

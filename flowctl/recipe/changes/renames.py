@@ -130,8 +130,8 @@ def _replaced_plugs(changes: Changes, moved: Mapping[str, str]) -> list[tuple[Pl
         free = defaultdict[PlugSpec, list[PlugSpec]](list)
         for new in added:
             free[nature(new)].append(new)
-        wanted = [(old, free[nature(_with_ends(old, moved))]) for old in removed]
-        found = [(old, same.pop(0)) for old, same in wanted if same]
+        candidates = [(old, free[nature(_with_ends(old, moved))]) for old in removed]
+        found = [(old, same.pop(0)) for old, same in candidates if same]
         matched = {old for old, _ in found}
         removed = [old for old in removed if old not in matched]
         added = [new for rest in free.values() for new in rest]

@@ -51,8 +51,8 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
     """Record the IDs of new sockets, or return the former ones: tickets of gathers and webhooks contain them."""
     row, new = SocketIdentityRow, []
-    fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope]
-    for name, id_, scope in select(database, fields, SocketRow.network == network):
+    fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope, SocketRow.created_at]
+    for name, id_, scope, created_at in select(database, fields, SocketRow.network == network):
         if name not in added:
             continue
         earlier = row.network == network, row.key_scope == scope, row.at <= as_of
@@ -62,9 +62,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
         if former:
             update(database, SocketRow, [SocketRow.id == id_], id=former[0][0])
         else:
-            new.append(
-                {"id": id_, "network": network, "key_scope": scope, "at": database.clock.now()}
-            )
+            new.append({"id": id_, "network": network, "key_scope": scope, "at": created_at})
     insert_many(database, row, new)
 
 
