@@ -58,6 +58,7 @@ class Sends(sending.Dispatcher):
         self.django: Any = None
         """The project, if the tasks are those of `django.tasks`."""
         self._place: dict[str, str] = setup.get("place") or {}
+        self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
 
     def own_call(self) -> dict[str, Any] | None:
@@ -100,7 +101,9 @@ class Sends(sending.Dispatcher):
             sent = socket, key, delay, body, priority, lifetime
             tags = ("", False, request.tags) if request.tags else ()
             call.setdefault("sends", []).append((*sent, *tags))
-        return SentCall(sent_id(call["id"], index, f"{self._place['network']}.{socket}", key))
+        queue = f"{self._place['network']}.{socket}"
+        scope = self._key_scopes.get(socket, queue) if key else queue
+        return SentCall(sent_id(call["id"], index, scope, key))
 
     def call(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""

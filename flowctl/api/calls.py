@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import chain
 
@@ -19,7 +20,7 @@ from flowctl.api.reading import scope_control
 from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
-from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
+from flowctl.errors import Denied, InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.field_paths import canonical
@@ -38,6 +39,8 @@ from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
@@ -62,15 +65,19 @@ class CallHandlers:
 
     async def call(self, request: Request) -> Response:
         """Call a socket, and return its result, or the address of the result."""
-        network = request.path_params["network"]
         preference = request.headers.get("prefer", "")
         if len(request.headers.get(_KEY, "")) > MAX_KEY:
             raise InvalidInput(f"Idempotency-Key is longer than {MAX_KEY} characters")
         is_async = bool(_ASYNC.search(preference))
 
+        address = ""
+
         def authorize() -> Token:
+            nonlocal address
             token = token_of(self._session, request)
-            check_socket(token, Right.SEND, network, request.path_params["socket"])
+            address = self._present_address(request, token)
+            network, _, name = address.partition("/")
+            check_socket(token, Right.SEND, network, name)
             return token
 
         if int(request.headers.get("content-length") or _SMALL + 1) > _SMALL:
@@ -80,7 +87,7 @@ class CallHandlers:
         def begin() -> PendingCall | StreamReader:
             # All in one thread: each change of threads costs as much as a query.
             options = _options(request, authorize())
-            socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
+            socket, payloads = self._checked_input(request, address, body, is_awaited=not is_async)
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
             requester = self._session.requester
@@ -102,16 +109,28 @@ class CallHandlers:
                 )
         return self._streams.values(pending, authorize)
 
+    def _present_address(self, request: Request, token: Token) -> str:
+        """Return the socket of a request; tokens name it as it is now, and senders perhaps as it was."""
+        address = f"{request.path_params['network']}/{request.path_params['socket']}"
+        try:
+            self._session.socket(address, follows=False)
+        except NotFound:
+            present = sockets.present_address(self._session.control, address)
+            network, _, name = present.partition("/")
+            with suppress(Denied, NotFound):  # other tokens do not learn the new name
+                check_socket(token, Right.SEND, network, name)
+                return present
+        return address
+
     def _checked_input(
-        self, request: Request, body: bytes, *, is_awaited: bool
+        self, request: Request, address: str, body: bytes, *, is_awaited: bool
     ) -> tuple[Socket, Sequence[Payload]]:
         """Return the socket of a request and the input of its call; raise what makes the input invalid."""
         kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
         encoding = request.headers.get("content-encoding", "")
         body = http_bodies.decompress(body, encoding, self._limits.body)
         payloads = inputs.payloads_of(body, kind, is_named=named in ("", "1", "true"))
-        address = f"{request.path_params['network']}/{request.path_params['socket']}"
-        find = partial(self._session.socket, address, is_awaited=is_awaited)
+        find = partial(self._session.socket, address, is_awaited=is_awaited, follows=False)
         has_input = bool(body) or payloads[0].body != b"null"
         try:
             self._check(socket := find(), payloads, kind, has_input=has_input)
@@ -229,14 +248,22 @@ class CallHandlers:
         def act() -> list[Cancelled]:
             token, given = token_of(self._session, request), request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
-            if given.keys() - {"tag", "network"}:  # to ignore a filter would cancel too much
+            if given.keys() - {
+                "tag",
+                "network",
+                "only_tagged",
+                "force",
+            }:  # to ignore a filter would cancel too much
                 raise InvalidInput(
                     "runs are cancelled only by `tag` and `network`",
                     remedy="remove the other parameters",
                 )
             control = scope_control(self._session.control, token, given.get("network", ""))
-            return cancellations.cancel_tagged(
-                control.for_user("api"), selector(given.getlist("tag"))
+            return tagged_cancellations.cancel(
+                control.for_user("api"),
+                selector(given.getlist("tag")),
+                only_tagged=_is_set(request, "only_tagged"),
+                force=_is_set(request, "force"),
             )
 
         gone = await asyncio.to_thread(act)
@@ -267,3 +294,15 @@ def _accepted_response(call_id: CallId) -> Response:
     place = result_address(call_id)
     headers = {"Location": place, "Flowctl-Call": call_id, "Retry-After": "1"}
     return json_response({"call": call_id, "result": place}, status=202, headers=headers)
+
+
+def _is_set(request: Request, name: str) -> bool:
+    """Return the value of a flag in the query.
+
+    Raises:
+        InvalidInput: it is neither true nor false.
+    """
+    value = request.query_params.get(name, "false")
+    if value not in ("", "1", "true", "0", "false"):
+        raise InvalidInput(f"invalid value of {name}", remedy="write true or false")
+    return value not in ("0", "false")

@@ -31,7 +31,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.portable.app import App
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import calls, cancellations, canvases
+from flowctl.services.calls import calls, canvases
 from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, rollouts, sockets, withdrawn_code
 from flowctl.services.networks.recipes import Recipe
@@ -174,14 +174,22 @@ class Flow:
         base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
         return calls.page(control, selecting(control, base, tags, ran_by))[0]
 
-    def cancel_runs(self, tags: Tags) -> list[Cancelled]:
+    def cancel_runs(
+        self, tags: Tags, *, only_tagged: bool = False, force: bool = False
+    ) -> list[Cancelled]:
         """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
 
         Raises:
             NotFound: no run has them.
-            Refused: all have ended.
+            Refused: all have ended; or a run also has other values of a tag, and neither `only_tagged`
+                nor `force` is set.
         """
-        return cancellations.cancel_tagged(self._session.control, selector(tags))
+        from flowctl.services.runs import tagged_cancellations
+
+        control = self._session.control
+        return tagged_cancellations.cancel(
+            control, selector(tags), only_tagged=only_tagged, force=force
+        )
 
     def replay_calls(
         self, tags: Tags = None, *, ran_by: str = "", dry_run: bool = False

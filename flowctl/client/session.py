@@ -46,7 +46,7 @@ class ClientSession(ProcessBound):
         self._opened = ExitStack()
         self._control = control
         self._requester: Requester | None = None
-        self._known: dict[str, _Known] = {}
+        self._known: dict[tuple[str, bool, bool], _Known] = {}
 
     @property
     def control(self) -> Control:
@@ -78,8 +78,8 @@ class ClientSession(ProcessBound):
                 self._requester = Requester(control)
             return self._requester
 
-    def socket(self, name: str, *, is_awaited: bool = False) -> Socket:
-        """Return a socket by name; it may be `FRESH` seconds old.
+    def socket(self, name: str, *, is_awaited: bool = False, follows: bool = True) -> Socket:
+        """Return a socket by name, or if it `follows` by a former one; it may be `FRESH` seconds old.
 
         Raises:
             NotFound: the socket does not exist.
@@ -87,7 +87,7 @@ class ClientSession(ProcessBound):
         """
         control = self.control
         now = control.clock.monotonic()
-        word = f"{name} awaited" if is_awaited else name
+        word = name, is_awaited, follows
         known = self._known.get(word)
         if known is not None and now < known.until:
             return known.socket
@@ -97,7 +97,8 @@ class ClientSession(ProcessBound):
         if known is not None and known.revision == revision and known.socket.task:
             found = known.socket
         else:
-            found = sockets.find(control, self.address(name))
+            find = sockets.find_target if follows else sockets.find
+            found = find(control, self.address(name))
             if is_awaited:
                 calls.refuse_unrecorded(control, found)
         self._known[word] = _Known(now + FRESH, revision, found)

@@ -27,8 +27,8 @@ MAX_TERM = 1000
 """Characters of a part of a selector."""
 Selector = tuple[str, ...]
 """Texts that a run must all match: `order=4711`, or `4711` for the value of any tag or an idempotency key."""
-TagRow = tuple[str, str, str, str, str, str]
-"""Run, name, the value from the sender or else that from the input, and the network and socket of the message."""
+TagRow = tuple[str, str, str, str, str, str, str]
+"""Run, name, the value from the sender or else that from the input, and the network, socket and ID of the message."""
 
 
 class Tag(Struct, frozen=True, order=True):
@@ -157,7 +157,9 @@ def split_term(term: str) -> tuple[str, str]:
 def given_rows(message: Message, network: str, socket: str) -> list[TagRow]:
     """Return the rows for the tags of a sender."""
     pairs = (tag.partition("=") for tag in message.tags)
-    return [(message.run_id, name, value, "", network, socket) for name, _, value in pairs]
+    return [
+        (message.run_id, name, value, "", network, socket, message.id) for name, _, value in pairs
+    ]
 
 
 def input_rows(
@@ -166,7 +168,7 @@ def input_rows(
     """Return the rows for the paths of a socket; `parameters` are those of its task."""
     network, place = socket.network, socket.name
     return [
-        (message.run_id, name, "", canonical(field), network, place)
+        (message.run_id, name, "", canonical(field), network, place, message.id)
         for name, path in socket.spec.tags.items()
         for message, value in inputs
         if (field := find(path, value, message.argument, parameters=parameters)) is not None

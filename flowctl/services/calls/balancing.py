@@ -14,6 +14,7 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queue_contents, queues
+from flowctl.services.records import keys
 
 
 class SendTarget(Struct, frozen=True, kw_only=True):
@@ -23,9 +24,9 @@ class SendTarget(Struct, frozen=True, kw_only=True):
     scope: str
     """The scope of a key, independent of the socket that a message is sent to."""
 
-    def ids(self, key: str, positions: Iterable[int]) -> list[CallId]:
+    def ids(self, control: Control, options: SendOptions, positions: Iterable[int]) -> list[CallId]:
         """Return the ids of the calls at these positions of a send."""
-        return call_ids(self.scope, key, positions)
+        return keys.ids_of_send(control, self.sockets[0], options, positions, self.scope)
 
 
 def target_of(control: Control, function: str) -> SendTarget:
@@ -34,7 +35,8 @@ def target_of(control: Control, function: str) -> SendTarget:
     Raises:
         NotFound: no socket runs it; the message offers the nearest function.
     """
-    scope = f"function/{control.settings.network}/{function}"
+    network = control.store.renaming.history().network_scope(control.settings.network)
+    scope = f"function/{network}/{function}"
     return SendTarget(sockets=hosts(control, function), scope=scope)
 
 

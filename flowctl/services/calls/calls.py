@@ -31,7 +31,7 @@ from flowctl.model.calls.messages import (
     SendOptions,
 )
 from flowctl.model.calls.values import BYTES, JSON
-from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
+from flowctl.model.ids import CallId, RunId, alone, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
@@ -39,6 +39,7 @@ from flowctl.portable.references import LARGE, MARK
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
+from flowctl.services.records import keys
 
 QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
@@ -54,8 +55,6 @@ WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
 """The sentences about a recorded call whose message waits for a worker."""
 _MOST_LINKS = 20
 """Other runs, and values of other runs, that a trace shows."""
-_KEY_CHECK = 2.0
-"""Seconds that a send with a key waits for the database."""
 
 
 class CancelledKey(Refused):
@@ -157,10 +156,10 @@ def reuse_key(
     control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
-    with suppress(StateUnavailable), within(_KEY_CHECK):
+    with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
-        keys = [key for message in made for key in (message.run_id, alone(message.id))]
-        dropped = traffic.cancels.are_dropped(keys, network=socket.network)
+        own = [key for message in made for key in (message.run_id, alone(message.id))]
+        dropped = traffic.cancels.are_dropped(own, network=socket.network)
         cancelled = {
             message.id for message in made if dropped & {message.run_id, alone(message.id)}
         }
@@ -208,7 +207,7 @@ def messages(
         payloads = stored_fields.for_sender(control, socket, payloads)
     if socket.spec.join.field:
         _check_join_field(socket, payloads)
-    ids = ids or call_ids(socket.queue, options.key, range(len(payloads)))
+    ids = ids or keys.ids_of_send(control, socket, options, range(len(payloads)))
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
     if together and not options.run_id:
         options = structs.replace(options, run_id=ids[0])

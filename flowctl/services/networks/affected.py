@@ -95,6 +95,7 @@ def _with_copies(control: Control, changes: Changes) -> Changes:
 def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[str]:
     """Return the queues that have no consumer after these changes."""
     renamed = {f"{changes.network}.{name}" for name in renames(changes, target)}
+    renamed |= set(map(dead_queue, renamed))
     names = [
         name for change in changes.changes for name in _queues_abandoned_by(changes.network, change)
     ]

@@ -28,7 +28,6 @@ from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
-from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services import change_log
 from flowctl.services.cluster import extensions
@@ -319,6 +318,7 @@ def plan(
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
     notes += affected.rule_warnings(control, changes)
+    notes += renamed_queues.move_notes(changes)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
@@ -399,12 +399,12 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         NotFound: a plug leads to a socket of another network that does not exist.
     """
     check(control, planned)
-    names = renames_in(planned.changes, planned.recipe.spec)
-    renamed_queues.announce(control, planned.changes.network, names)
 
     def act() -> Network:
         upload(control, planned)
         store: Callable[..., Network] = control.store.flows.apply
+        if action == "restore":
+            store = partial(store, as_of=control.clock.now())
         if planned.canary:
             store = partial(control.store.rollouts.begin, planned=planned.canary, who=control.who)
         network = store(planned.changes, expect=planned.revision, recipe=planned.recipe.source)
@@ -424,8 +424,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         changes=planned.changes,
         restarted=next((change.name for change in planned.changes.changes if change.edited), ""),
     )
-    if names:
-        renamed_queues.follow_soon(control)
+    renamed_queues.follow_changes(control, planned.changes)
     return applied
 
 

@@ -186,6 +186,17 @@ RULES: dict[str, Rule] = {
         limits=dict.fromkeys(("INSERT", "DELETE"), HAS_FUNCTIONS),
     ),
     "socket": Rule(_in_networks("network"), {"develop": _ALL}, checks=_begins("queue")),
+    # Whoever has a name now also reads who left it. Messages follow a new name, so both must be the writer's.
+    "name_change": Rule(
+        _if_limited(f"ARRAY[network, split_part(old, '.', 1)]::text[] && {NETWORKS}"),
+        {"develop": "INSERT, UPDATE (network)"},
+        checks=_in_networks("network"),
+        limits={"INSERT": f"({_begins('old')}) AND (new = '' OR {_begins('new')})"},
+    ),
+    "socket_identity": Rule(
+        _in_networks("network"), {"develop": "INSERT, UPDATE (network)"}, reads="develop"
+    ),
+    "reused_key": Rule(_in_networks("network"), dict.fromkeys(("send", "agent"), _ALL)),
     "plug": Rule(
         _in_networks("network"),
         {"develop": _ALL},
@@ -490,7 +501,7 @@ RULES: dict[str, Rule] = {
         _begins("origin"),
         {
             "operate": "INSERT, DELETE",
-            "develop": "INSERT, DELETE",
+            "develop": "INSERT, UPDATE (origin), DELETE",
             "administer": "DELETE",
             "scheduler": "DELETE",
         },
@@ -586,6 +597,8 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
+_allow_callers("name_change")
+_allow_callers("reused_key")
 _allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")
 _allow_callers("queue_trait", f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})")
 _allow_callers(

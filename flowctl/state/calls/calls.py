@@ -35,6 +35,7 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
     StreamValueRow,
 )
+from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.retention import expired_calls
 from flowctl.state.records.tags import calls_tagged, forget_tags
 
@@ -507,16 +508,17 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     network = "" if call_filter.ran_by else call_filter.network
     is_failed = call_filter.status == (CallStatus.FAILED,)
     where = within(
-        CallRow,
-        network="" if is_failed else network,
-        processor=call_filter.processor,
-        socket=call_filter.socket,
-        id=call_filter.call_id,
-        run_id=call_filter.run_id,
-        parent=call_filter.parent,
+        CallRow, id=call_filter.call_id, run_id=call_filter.run_id, parent=call_filter.parent
     )
-    if network and is_failed:  # by its index, SQLite would read all calls of the network
-        where.append(CallRow.network.concat("") == network)
+    processor, socket = call_filter.processor, call_filter.socket
+    if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:
+        where.append(is_named)
+    else:
+        where += within(
+            CallRow, network="" if is_failed else network, processor=processor, socket=socket
+        )
+        if network and is_failed:  # by its index, SQLite would read all calls of the network
+            where.append(CallRow.network.concat("") == network)
     where += _statuses(call_filter.status) + _ran_by(call_filter)
     if call_filter.parent:
         where.append(SQL("parent <> ''"))

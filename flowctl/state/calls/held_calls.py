@@ -19,11 +19,11 @@ from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids
-from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
+from flowctl.state.db.place_locks import HELD, lock_places
 from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
@@ -199,7 +199,7 @@ def _held_call(row: Row) -> HeldCall:
 
 def lock_held(database: Database, sockets: Iterable[str]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
-    lock_places(database, {("held", socket.partition(".")[0]) for socket in sockets})
+    lock_places(database, {(HELD, socket.partition(".")[0]) for socket in sockets})
     if database.driver.lock:
         database.execute(_BY_INDEX)
 

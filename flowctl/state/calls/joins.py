@@ -42,6 +42,7 @@ from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
+from flowctl.state.db.place_locks import lock_places as lock_places
 from flowctl.state.db.rows import exactly, load, update
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
@@ -260,17 +261,6 @@ def _is_of_one_run(slot: Any, call: Any) -> Any:
 def _no_gather() -> Any:
     same = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     return ~fn.EXISTS(GatheringRow.select(SQL("1")).where(same))
-
-
-def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
-    """Lock joins (socket and key) in a fixed order, which prevents deadlocks."""
-    names = sorted(f"{socket}\x1f{key}" for socket, key in places)
-    if database.driver.lock and names:
-        database.execute(
-            "SELECT pg_advisory_xact_lock(hashtextextended(place, 0))"
-            " FROM unnest(%s) WITH ORDINALITY AS places (place, n) ORDER BY n",
-            (names,),
-        )
 
 
 def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]:

@@ -97,7 +97,7 @@ SHARED = frozenset(
     {
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
-        "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
+        "name_change", "reused_key", "socket_identity", "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""
