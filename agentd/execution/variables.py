@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from agentd.execution.secret_variables import secret_parts
 from flowctl import decoding
 from flowctl.errors import Refused
 from flowctl.model.cluster.placement import Assignment
@@ -16,12 +16,6 @@ from flowctl.model.networks.secret import SecretReference
 from flowctl.services.access.secret_keys import PrivateKeys
 
 _keys_in = cache(PrivateKeys)
-_SECRET_NAME = re.compile(
-    r"secret|passw|token|credential|(?:key|pass|pwd|salt|dsn|auth)s?$|private|passphrase",
-    re.IGNORECASE,
-)
-"""The variables of an `env_file` that are masked in logs; values such as `true` or `localhost` are not."""
-_URL_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@")
 
 
 class ExecutorVariables(NamedTuple):
@@ -43,8 +37,7 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
     values, secrets = dict[str, str](), list[str]()
     for file in assignment.processor.spec.env_file:
         values |= (found := _file_values(assignment, file.secret, key_file))
-        secrets += [value for name, value in found.items() if _SECRET_NAME.search(name)]
-        secrets += _URL_PASSWORD.findall(" ".join(found.values()))
+        secrets += secret_parts(found)
     for variable, value in assignment.processor.spec.env.items():
         if not isinstance(value, SecretReference):
             values[variable] = value

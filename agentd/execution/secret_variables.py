@@ -1,0 +1,56 @@
+"""Decides what is secret in the variables of an `env_file`, and therefore masked in logs. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from urllib.parse import unquote
+
+_SECRET_WORD = re.compile("secret|passw|passphrase|token|credential|private|webhook_url")
+_SHORT_WORD = re.compile("(?:key|pass|pwd|salt|dsn|auth)s?(?![a-z])")
+"""These count only at the end of a word: not in KEYBOARD or AUTHOR."""
+_DESCRIPTION = re.compile(
+    "_(?:file|path|dir|url|host|domain|user|username|name|prefix|method|mode|type|backend)$"
+)
+"""The end of a name such as KEY_FILE, whose value is not the key."""
+_SECRET_NUMBER = re.compile("(?:passw(?:or)?d|passphrase|secret|token|key|pass|pwd|salt)(?![a-z])")
+_SWITCHES = frozenset({"true", "false", "yes", "no", "on", "off", "none", "null"})
+_SHORT_NUMBER = re.compile(r"[0-9.]{1,7}")
+_LIMIT = re.compile(
+    "(?:^|_)(?:min|max|ttl|timeout|length|size|bits|rounds|days|seconds|expiry|lifetime)(?:_|$)"
+)
+_URL_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@")
+_PARAMETER = re.compile(r"(?:^|[?&;\s])([\w.-]+)=('[^']*'|[^&;\s]+)")
+"""In the query of a URL, or in a connection string such as `host=db password=x`."""
+_SIGNATURES = ("sig", "signature")
+
+
+def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
+    """Yield the values whose names indicate a secret, and the passwords inside all values.
+
+    >>> list(secret_parts({"API_KEY_2": "abcd", "MAX_TOKENS": "1000", "DB": "pg://db?password=efgh"}))
+    ['abcd', 'efgh']
+    """
+    for name, value in variables.items():
+        if _is_secret(name.lower(), value):
+            yield value
+        for password in _passwords(value):
+            yield from dict.fromkeys((password, unquote(password)))
+
+
+def _passwords(value: str) -> Iterator[str]:
+    yield from _URL_PASSWORD.findall(value)
+    for name, text in _PARAMETER.findall(value):
+        if name.lower().endswith(_SIGNATURES) or _is_secret(name.lower(), text):
+            yield text.strip("'")
+
+
+def _is_secret(name: str, value: str) -> bool:
+    """Return whether to mask a value; switches and limits would match ordinary output."""
+    if value.lower() in _SWITCHES:
+        return False
+    if _SHORT_NUMBER.fullmatch(value):
+        return bool(_SECRET_NUMBER.search(name)) and not _LIMIT.search(name)
+    if _SECRET_WORD.search(name):
+        return True
+    return bool(_SHORT_WORD.search(name)) and not _DESCRIPTION.search(name)
