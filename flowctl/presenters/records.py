@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.values import Value
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer, tables
 from flowctl.render.calls import call_tables as traffic_views
@@ -20,6 +21,9 @@ from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, tags
 from flowctl.services.records.call_pages import ROWS
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 from flowctl.text.formatting import first_of
 
 _FAR = 20_000
@@ -54,7 +58,8 @@ def _call(control: Control, name: str) -> Sheet:
     found = queued.find(control, name)
     records = queued.records(control, found.call)
     if found.given:  # from the message of a queued call
-        records = replace(records, given=found.given)
+        given = Value(hide_links_in_body(found.given.body), found.given.content_type)
+        records = replace(records, given=given)
     return traffic_views.call_sheet(records, control.clock.now(), waits=found.waits)
 
 

@@ -13,16 +13,12 @@ from flowctl import decoding
 from flowctl.model.calls.approvals import (
     LINK_HEADER,
     LINK_PATH,
-    LINK_PREFIX,
-    LINK_TOKEN,
     ApprovalRequest,
     Decision,
     Verdict,
     link_digest,
     new_link_token,
 )
-from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import child_message, over_plug
@@ -30,8 +26,6 @@ from flowctl.model.calls.values import JSON, MAX_SENT, Value
 from flowctl.model.networks.flow import PlugKind
 from flowctl.text.formatting import duration
 
-LINK_MARK = LINK_PREFIX.encode()
-"""An input without it has no link."""
 _MAX_VALUE = MAX_SENT // 2
 """Bytes of a value in a request or a rejection, so that the document fits a message."""
 
@@ -106,18 +100,3 @@ def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
         document = {"id": decision.call_id, "value": _json_value(call.input), **details}
         outcome.result = Value(msgspec.json.encode(document))
     return outcome
-
-
-def hide_links(finished: Finished) -> None:
-    """Remove the links of approvals from the record of a call: reading records gives no right to decide."""
-    finished.given = structs.replace(finished.given, text=_hidden(finished.given.text))
-    if result := finished.result:
-        body = _hidden(result.body.decode("latin-1")).encode("latin-1")
-        finished.result = Value(body, result.content_type)
-    record, events = (_hidden(msgspec.json.encode(part).decode()) for part in (finished.call, finished.events))  # fmt: skip
-    finished.call = decoding.decode(record, Call)
-    finished.events = decoding.decode(events, tuple[Event, ...])
-
-
-def _hidden(text: str) -> str:
-    return LINK_TOKEN.sub(f"{LINK_PREFIX}***", text)

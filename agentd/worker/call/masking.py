@@ -1,4 +1,4 @@
-"""Replaces the values of secrets in printed text and error messages.
+"""Replaces the values of secrets, and the links of approvals, in printed text and error messages.
 
 Masked are the values as they are, as Python and JSON write them between quotes, and the single lines
 of values with several lines. Other forms, such as base64 or a part of a value, are not recognised.
@@ -12,6 +12,10 @@ from collections.abc import Iterable
 
 from agentd.runtime.failures import GAP
 from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.text.approval_links import (
+    hide_links,
+    start_of_cut_link,
+)
 from flowctl.text.terminal_text import final_text
 
 MASK = "***"
@@ -96,6 +100,8 @@ class MaskedStream:
 
     def __init__(self, mask: Mask, *, is_cut: bool = False) -> None:
         self._mask, self._line, self._rest = mask, "", ""
+        self._link = ""
+        """The end of the text so far, if it may begin a link."""
         self._is_cut = is_cut
         """Whether the next text may begin within a value."""
 
@@ -103,18 +109,26 @@ class MaskedStream:
         """Add text; return what can be shown now. It ends with a whole line if `text` does."""
         if text and self._is_cut:
             text, self._is_cut = self._mask.hide_end_of_value(text), False
-        shown, self._rest = self._mask.split(self._rest + text)
+        text = self._link + text
+        start = start_of_cut_link(text)
+        self._link = text[start:]
+        return self._take(text[:start])
+
+    def _take(self, text: str) -> str:
+        shown, self._rest = self._mask.split(self._rest + hide_links(text, MASK))
         shown, self._line = self._line + shown, ""
-        if self._rest:
+        if self._rest or self._link:
             shown, newline, self._line = shown.rpartition("\n")
             shown += newline
         return shown
 
     def finish(self, *, is_cut: bool = False) -> str:
         """Return the text that was held back, at the end of the stream; `is_cut` if more text is missing."""
+        link, self._link = self._link, ""
+        shown = self._take(link)
         rest = MASK if is_cut and self._rest else self._mask.hide_whole(self._rest)
         line, self._line, self._rest = self._line, "", ""
-        return line + rest
+        return shown + line + rest
 
 
 NO_SECRETS = Mask()

@@ -12,7 +12,11 @@ from agentd.worker.call.approvals import outcome_of, request_of
 from agentd.worker.commit.batches import Commit, commit_of
 from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.calls.values import Value
 from flowctl.services.control import Control
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 
 
 class Stored(NamedTuple):
@@ -34,9 +38,17 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
             decision, first_received_at, requests = found
             call.received_at = first_received_at or call.received_at
             # A repeat of its key may be ahead of the released message, with another value.
-            call.input = shown.get(call.message.id) or call.input
+            recorded = shown.get(call.message.id)
+            if recorded and not _is_recorded_as(call.input, recorded):
+                call.input = recorded
             commit = commit_of(call, outcome_of(call, decision, control.clock.now()))
             record = commit.finished.call
             commit.finished.call = structs.replace(record, outputs=record.outputs + requests)
             decided.append(commit)
     return Stored(arrived.held, decided)
+
+
+def _is_recorded_as(value: Value, recorded: Value) -> bool:
+    """Return whether a value is that of a record, which lacks the links of other approvals."""
+    is_same_type = value.content_type == recorded.content_type
+    return is_same_type and hide_links_in_body(value.body) == recorded.body

@@ -10,7 +10,6 @@ from datetime import datetime
 from msgspec import Struct, structs
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.approvals import LINK_MARK, hide_links
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
 from agentd.worker.call.django_entries import django_entries
@@ -58,8 +57,6 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
         add_entries(item, finished, outcome)
     if (outcome.sends or outcome.failure) and item.route.processor.spec.source.django:
         finished.entries = django_entries(finished, outcome.classes)
-    if item.input.body.find(LINK_MARK) >= 0:  # `in` takes four times as long
-        hide_links(finished)
     commit = _commit(item, finished)
     message = item.message  # a dead letter that is sent again has only its `reason`
     if item.stream or item.redelivered or message.again or message.reason or message.attempt > 1:
@@ -112,8 +109,6 @@ def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
     if failure.type != EXPIRED.type:  # such as an input that the schema of this version refuses
         finished.call = structs.replace(finished.call, version=item.version)
     add_entries(item, finished, None)
-    if LINK_MARK in item.input.body:
-        hide_links(finished)
     return _commit(item, finished)
 
 

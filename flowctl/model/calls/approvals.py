@@ -15,11 +15,13 @@ from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
+from flowctl.text.approval_links import (
+    LINK_PREFIX,
+)
 
 LINK_PATH = "/approve/"
 LINK_HEADER = "x-flowctl-link"
 """The header of a held message that has the digest of its link."""
-LINK_PREFIX = "fca_"
 LINK_TOKEN = re.compile(LINK_PREFIX + r"([0-9a-f]{32})[0-9a-f]{32}")
 """The last part of a link: the ID of the call, and 128 random bits."""
 MAX_COMMENT = 2000

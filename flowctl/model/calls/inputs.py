@@ -8,6 +8,9 @@ from msgspec import Struct, json
 
 from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
 from flowctl.portable.references import KEY
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 
 ARGUMENTS = "application/x-flowctl-arguments"
 """Content type of a JSON object of keyword arguments; the socket runs with them, without a join."""
@@ -46,8 +49,8 @@ def keep(value: Value) -> StoredInput:
 
 
 def keep_whole(value: Value) -> StoredInput:
-    """Return an input of any size as it is recorded."""
-    body = value.body
+    """Return an input of any size as it is recorded, which is without the links of approvals."""
+    body = hide_links_in_body(value.body)
     if 0 not in body:  # Postgres cannot store NUL in text
         try:
             return StoredInput(body.decode(), value.content_type)

@@ -22,6 +22,9 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.tags import MAX_TAGS, NAME
+from flowctl.text.approval_links import (
+    hide_links,
+)
 
 MAX_TERM = 1000
 """Characters of a part of a selector."""
@@ -157,7 +160,9 @@ def split_term(term: str) -> tuple[str, str]:
 def given_rows(message: Message, network: str, socket: str) -> list[TagRow]:
     """Return the rows for the tags of a sender."""
     pairs = (tag.partition("=") for tag in message.tags)
-    return [(message.run_id, name, value, "", network, socket) for name, _, value in pairs]
+    return [
+        (message.run_id, name, hide_links(value), "", network, socket) for name, _, value in pairs
+    ]
 
 
 def input_rows(

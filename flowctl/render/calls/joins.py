@@ -8,11 +8,15 @@ from functools import partial
 from typing import Any
 
 from flowctl.model.calls.joining import Slot
+from flowctl.model.calls.values import Value
 from flowctl.model.summaries import JoinRow
 from flowctl.regex import lazy_compile
 from flowctl.render.basics.table import Field, Sheet, attributes, build, builtin
 from flowctl.render.calls.call_tables import body_text, body_value
 from flowctl.render.networks.flow_tables import properties
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 from flowctl.text.formatting import age, one_line, plain
 
 _ID = lazy_compile(r"\b([0-9a-f]{12})[0-9a-f]{20}$")
@@ -35,12 +39,16 @@ JOINS = (
 joins = partial(build, "joins", JOINS)
 
 
+def _shown(slot: Slot) -> Value:
+    return Value(hide_links_in_body(slot.message.body), slot.message.content_type)
+
+
 VALUES = (
     Field("argument"),
     Field("call", lambda slot: slot.message.id, lambda value, _now: str(value)[:12]),
     Field("run", lambda slot: slot.message.run_id, lambda value, _now: str(value)[:12]),
     Field("plug", lambda slot: slot.message.plug),
-    Field("value", lambda slot: body_text(slot.message)),
+    Field("value", lambda slot: body_text(_shown(slot))),
 )
 
 
@@ -51,7 +59,7 @@ def join_sheet(row: JoinRow, held: Sequence[Slot], now: datetime) -> Sheet:
             "argument": slot.argument,
             "call": slot.message.id,
             "run": slot.message.run_id,
-            "value": body_value(slot.message),
+            "value": body_value(_shown(slot)),
         }
         for slot in held
     ]

@@ -27,6 +27,9 @@ from flowctl.model.networks.naming import nearest
 from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
+from flowctl.text.approval_links import (
+    hide_links,
+)
 from flowctl.text.formatting import first_of
 from flowctl.text.terminal_text import final_text, without_sequences
 
@@ -262,7 +265,7 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
 def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
     """Return the lines of a log with their moments; `at` is that of lines before the first record."""
     level, found = "info", []
-    for raw in text.splitlines():
+    for raw in hide_links(text, "***").splitlines():  # workers of 0.5.0 log them
         record = _record(raw)
         if record is None:
             found.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))

@@ -22,17 +22,29 @@ from flowctl.state.db.fields import (
     micros,
 )
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, CallRow
+from flowctl.text.approval_links import (
+    hide_links,
+)
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
 WITH_INPUT = (*COLUMNS, "input", "input_type")
 times_of = itemgetter(*map(COLUMNS.index, ("received_at", "started_at", "finished_at")))
 """Return the times in a row, as microseconds."""
 
+
+def _recorded_text(text: str) -> str:
+    return hide_links(clean(text)) if text else text
+
+
+def _recorded_json(value: object) -> str:
+    return hide_links(encode(value))
+
+
 _CONVERTERS: dict[type, Callable[[Any], Any]] = {
     TimeColumn: micros,
     EnumColumn: str,
-    JsonColumn: encode,
-    TextColumn: clean,
+    JsonColumn: _recorded_json,
+    TextColumn: _recorded_text,
 }
 _CONVERSIONS = tuple(
     (place, convert)
@@ -63,14 +75,15 @@ OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
 
 
 def call_row(database: Database, call: Call, *more: object) -> Row:
-    """Return the values of `COLUMNS` for a call, followed by `more`."""
+    """Return the values of `COLUMNS` for a call, followed by `more`; they contain no link of an approval."""
     values = [*astuple(call)]
     for place, convert in _CONVERSIONS:
         if (value := values[place]) is not None:
             values[place] = convert(value)
     received, started, finished = times_of(values)
     at = received or started or finished or micros(database.clock.now())
-    error = clean(f"{call.failure.type}: {call.failure.message}")[:500] if call.failure else ""
+    failure = call.failure
+    error = _recorded_text(f"{failure.type}: {failure.message}")[:500] if failure else ""
     return (*values, call.socket.partition(".")[0], at, error, *more)
 
 

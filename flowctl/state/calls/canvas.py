@@ -49,6 +49,7 @@ from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update, write_events
 from flowctl.state.db.traffic_tables import CallRow
+from flowctl.text.approval_links import hide_links, hide_links_in_body
 
 _KEEP = "ON CONFLICT (id) DO NOTHING"
 _CACHED = 64
@@ -289,7 +290,7 @@ class Canvases:
 
     def _end(self, changes: CanvasChanges, canvas: Canvas, value: Value) -> None:
         now = changes.now
-        row = (canvas.id, value.content_type, value.body)
+        row = (canvas.id, value.content_type, hide_links_in_body(value.body))
         insert_new(self._database, "result", ("call_id", "content_type", "body"), [row])
         if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
             close_patterns(
@@ -315,12 +316,12 @@ class Canvases:
             self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), [row]
         )
         update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=True)
-        error = f"{failure.type}: {failure.message}"
+        error = hide_links(f"{failure.type}: {failure.message}")
         is_open = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
         if not update(
             self._database, CallRow, is_open,
-            status=CallStatus.FAILED, finished_at=now, failure=failure, error=error[:500],
-            outputs=CallRow.outputs + bool(canvas.exit),
+            status=CallStatus.FAILED, finished_at=now, failure=hide_links(encode(failure)),
+            error=error[:500], outputs=CallRow.outputs + bool(canvas.exit),
         ):  # fmt: skip
             return False
         event = Event(

@@ -47,6 +47,9 @@ from flowctl.state.db.traffic_tables import (
     CallOwnerRow,
     CallRow,
 )
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
@@ -220,7 +223,7 @@ def _recorded_earlier(
 
 def _write_results(database: Database, outcomes: Sequence[Finished]) -> None:
     rows = [
-        (outcome.call.id, outcome.result.content_type, outcome.result.body)
+        (outcome.call.id, outcome.result.content_type, hide_links_in_body(outcome.result.body))
         for outcome in outcomes
         if outcome.result is not None
     ]

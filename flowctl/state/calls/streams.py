@@ -14,6 +14,9 @@ from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.rows import delete, select
 from flowctl.state.db.traffic_tables import StreamValueRow
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 
 _COLUMNS = ("call_id", "position", "content_type", "size", "body")
 _LAST = (
@@ -72,7 +75,13 @@ class Streams(Repository):
                 kept = [(kept[-1][0], _UNRECORDED)]
             rows.append((part.call_id, _CHECKSUM_AT, "", kept[-1][0] + 1, part.checksum))
             rows += [
-                (part.call_id, at, value.content_type, len(value.body), value.body)
+                (
+                    part.call_id,
+                    at,
+                    value.content_type,
+                    len(value.body),
+                    hide_links_in_body(value.body),
+                )
                 for at, value in kept
             ]
         insert_new(database, "stream_value", _COLUMNS, rows)

@@ -34,6 +34,9 @@ from flowctl.state.db.fields import clean, micros
 from flowctl.state.db.rows import delete, expire, select, within
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import TaskEntryRow
+from flowctl.text.approval_links import (
+    hide_links,
+)
 
 _COLUMNS = ("network", *Entry._fields, "at")
 _UPDATE = "ON CONFLICT (network, id) DO UPDATE SET at = excluded.at, "
@@ -93,7 +96,7 @@ class TaskEntries(Repository):
         """Store the entry of a task or a group; unlike `write`, this needs no right to read payloads."""
         row, now = TaskEntryRow, micros(self.database.clock.now())
         delete(self.database, row, row.network == network, row.id == entry.id)
-        values = network, *entry._replace(state=clean(entry.state)), now
+        values = network, *_recorded(entry)._replace(state=clean(entry.state)), now
         insert_rows(self.database, "task_entry", _COLUMNS, [values], "ON CONFLICT DO NOTHING")
 
     @idempotent_writing
@@ -144,6 +147,10 @@ def commit_entries(database: Database, outcomes: Sequence[Finished], committed: 
             committed.next_steps[sender] = (*committed.next_steps.get(sender, ()), outgoing)
 
 
+def _recorded(entry: Entry) -> Entry:
+    return entry._replace(body=hide_links(entry.body))
+
+
 def _write(database: Database, network: str, entries: Sequence[Entry]) -> list[str]:
     """Return the chords that the entries complete."""
     now, row = micros(database.clock.now()), TaskEntryRow
@@ -153,7 +160,8 @@ def _write(database: Database, network: str, entries: Sequence[Entry]) -> list[s
     )
     for id_ in [entry.id for entry in latest if entry.state == DELETED]:
         delete(database, row, row.network == network, row.id >= id_, row.id < f"{id_}0")
-    plain = [entry for entry in latest if entry.state != DELETED and not entry.chord]
+    # Members of chords stay whole: they are the input of a further call.
+    plain = [_recorded(entry) for entry in latest if entry.state != DELETED and not entry.chord]
     insert_rows(database, "task_entry", _COLUMNS, [(network, *e, now) for e in plain], _REPLACE)
     members = [entry for entry in latest if entry.chord]
     rows = [(network, *member, now) for member in members]

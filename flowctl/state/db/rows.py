@@ -24,6 +24,9 @@ from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.state.db.traffic_tables import LeaseRow
+from flowctl.text.approval_links import (
+    hide_links,
+)
 
 S = TypeVar("S", bound=Struct)
 
@@ -254,9 +257,17 @@ def write_events(database: Database, events: Iterable[Event]) -> None:
 
 
 def event_rows(events: Iterable[Event]) -> Rows:
-    """Return the rows of events."""
+    """Return the rows of events; they contain no link of an approval."""
     rows = [
-        (micros(e.at), e.kind, clean(e.object), e.action, clean(e.note), e.network, e.run_id)
+        (
+            micros(e.at),
+            e.kind,
+            clean(e.object),
+            e.action,
+            hide_links(clean(e.note)),
+            e.network,
+            e.run_id,
+        )
         for e in events
     ]
     return Rows(("at", "kind", "object", "action", "note", "network", "run_id"), rows)
