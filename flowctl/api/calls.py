@@ -79,8 +79,12 @@ class CallHandlers:
 
         def begin() -> PendingCall | StreamReader:
             # All in one thread: each change of threads costs as much as a query.
-            options = _options(request, authorize())
+            token = authorize()
+            options = _options(request, token)
             socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
+            payloads = calls.with_checked_references(
+                self._session.control.limit_to(token), payloads
+            )
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
             requester = self._session.requester

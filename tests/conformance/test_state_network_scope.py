@@ -13,6 +13,7 @@ from flowctl.state.db.network_scope import CONDITIONS, SHARED
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import Store
+from tests.approvals import SOCKET, request
 from tests.stores import NOON, apply, finished_commit, ids, names, shop
 
 
@@ -81,3 +82,10 @@ def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> 
 def test_one_store_serves_all_readers_of_the_same_networks(both: Store) -> None:
     assert both.limit_to(["shop", "mail"]) is both.limit_to(["mail", "shop"])
     assert both.limit_to(["shop"]) is not both.limit_to(["mail"])
+
+
+@pytest.mark.quick
+def test_lookups_find_no_held_call_of_another_network(both: Store) -> None:
+    both.traffic.approvals.arrive([request("held")])
+    assert both.limit_to(["shop"]).traffic.waits.queue_of("held") == SOCKET
+    assert both.limit_to(["mail"]).traffic.waits.queue_of("held") == ""

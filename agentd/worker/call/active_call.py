@@ -22,7 +22,7 @@ from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
-from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.references import ids_in
 
@@ -183,7 +183,9 @@ class ActiveCall(Struct):
         spec, kind = self.route.socket.spec, self.route.processor.spec.type
         passes = kind in CANVASES or (kind is ProcessorType.GATE and not spec.task)
         is_read = bool(spec.schemas) or not passes
-        return self.fetched is None and is_read and bool(ids_in(self.input.body))
+        if self.fetched is not None or not is_read or self.input.content_type == BYTES:
+            return False
+        return bool(ids_in(self.input.body))
 
     def is_late(self, now: datetime) -> bool:
         """Return whether it has expired; a dead letter that is sent again does not."""

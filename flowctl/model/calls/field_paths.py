@@ -25,8 +25,18 @@ from flowctl import decoding
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument
-from flowctl.portable.references import KEY, MARK, is_reference
+from flowctl.portable.references import (
+    KEY,
+    MARK,
+    Reference,
+    is_reference,
+    references_in,
+    substitute,
+)
 from flowctl.regex import lazy_compile
+from flowctl.text.approval_links import (
+    hide_links,
+)
 
 MAX_PATH = 200
 """Characters of a path."""
@@ -43,6 +53,8 @@ _STEP = lazy_compile(r'\.([\w@-]+)|\.?\[(-?[0-9]{1,9})\]|\.?\[("(?:[^"\\]|\\["\\
 _INDEX = lazy_compile(r"-?[0-9]{1,9}")
 _NAME = lazy_compile(r"[\w@-]+")
 _UNREADABLE = (msgspec.DecodeError, ValueError, RecursionError)
+_NOTE = "field "
+"""Begins the name of a field that is noted in a reference."""
 _EXAMPLES = "write a path such as account, order.id or items[0].sku"
 
 
@@ -132,10 +144,21 @@ def with_fields(body: bytes, fields: Mapping[StoredField, Scalar | None]) -> byt
     return body
 
 
+def without_fields(body: bytes) -> bytes:
+    """Return a body whose references contain no fields, which only `with_fields` may note."""
+    if not any(name.startswith(_NOTE) for found in references_in(body) for name in found):
+        return body
+
+    def bare(reference: Reference) -> Reference:
+        return {name: part for name, part in reference.items() if not name.startswith(_NOTE)}
+
+    return json.dumps(substitute(body, bare)).encode()
+
+
 def canonical(field: Scalar) -> str:
     """Return the text by which fields are compared: `7`, `7.0` and `"7"` are equal, `"07"` is not.
 
-    It is printable and has at most `MAX_TEXT` characters. Letter case and blanks count.
+    It is printable, has at most `MAX_TEXT` characters, and no link of an approval. Letter case and blanks count.
 
     >>> canonical(7), canonical(7.0), canonical("7"), canonical(True)
     ('7', '7', '7', 'true')
@@ -145,10 +168,11 @@ def canonical(field: Scalar) -> str:
     elif not isinstance(field, str):
         is_whole = isinstance(field, float) and field.is_integer()
         field = json.dumps(int(field) if is_whole else field)
-    if len(field) <= MAX_TEXT and field.isprintable():
+    shown = hide_links(field)
+    if len(field) <= MAX_TEXT and field.isprintable() and shown == field:
         return field
     digest = hashlib.sha256(field.encode(errors="surrogatepass")).hexdigest()[:32]
-    start = "".join(letter if letter.isprintable() else "?" for letter in field[:64])
+    start = "".join(letter if letter.isprintable() else "?" for letter in shown[:64])
     return f"{start}#{digest}"
 
 
@@ -317,7 +341,7 @@ def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredFie
 
 
 def _note_name(steps: Steps) -> str:
-    return "field " + path_text(steps)
+    return _NOTE + path_text(steps)
 
 
 class _Absent:

@@ -35,7 +35,7 @@ from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.references import LARGE, MARK
+from flowctl.portable.references import LARGE, MARK, SIGN
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
@@ -245,12 +245,27 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
 def sendable(
     control: Control, network: str, payloads: Sequence[Payload], socket: str = ""
 ) -> Sequence[Payload]:
-    """Return payloads that messages can carry; large values are stored."""
+    """Return payloads that messages can carry; large values are stored.
+
+    Raises:
+        InvalidInput: one refers to a stored value that the sender may not read.
+    """
+    payloads = with_checked_references(control, payloads)
     for item in payloads:
         if len(item.body) > LARGE or type(item) is ObjectPayload:
             from flowctl.services.values.payloads import store_payloads  # its imports take time
 
             return store_payloads(control, network, payloads, socket)
+    return payloads
+
+
+def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Sequence[Payload]:
+    """Return payloads whose references the sender may use; see `sent_references.checked`."""
+    for item in payloads:
+        if SIGN in item.body and MARK in item.body:
+            from flowctl.services.values import sent_references  # its imports take time
+
+            return sent_references.checked(control, payloads)
     return payloads
 
 

@@ -7,9 +7,12 @@ more than executing it. Each driver passes the rows in its fastest way.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from flowctl.state.db.database import Database, representable
+
+if TYPE_CHECKING:
+    from flowctl.state.db.network_scope import ScopedDatabase
 
 _ROWS = 1000
 """Rows in one statement: with 23 columns, more would exceed the limit of parameters."""
@@ -67,6 +70,8 @@ def look_up(database: Database, query: str, looks: Sequence[Row]) -> list[Row]:
     """
     if not looks:
         return []
+    if database.unlimited is not database:
+        query = cast("ScopedDatabase", database).limit(query)
     with representable():
         return list(database.driver.look_up(database.cursor(), query, looks))
 

@@ -66,6 +66,14 @@ def _owner(networks: str, schema: str) -> str:
     return f"(queue = '' OR {_begins('queue', '.')(networks, schema)})"
 
 
+def _stored_value(networks: str, schema: str) -> str:
+    """Select the values that calls of the networks made or received; the column has the IDs of networks."""
+    return (
+        f'EXISTS (SELECT 1 FROM {schema}"network" AS owner WHERE owner.name IN ({networks})'
+        " AND replace(networks, owner.id, '') <> networks)"
+    )
+
+
 def _no_rows(_networks: str, _schema: str) -> str:
     return "1 = 0"
 
@@ -88,6 +96,7 @@ CONDITIONS: Mapping[str, Condition] = {
     "trash": _begins("origin", "."),
     **dict.fromkeys(("result", "stream_value"), _of_call("call_id")),
     "sample": _sample,
+    "stored_value": _stored_value,
     "token": _no_rows,
     "account": _no_rows,
     "account_host": _no_rows,
@@ -97,7 +106,7 @@ SHARED = frozenset(
     {
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
-        "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
+        "secret_key", "value_chunk", "value_store", "worker_report",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""
@@ -136,10 +145,14 @@ class ScopedDatabase:
 
     def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
         """Execute a statement in the present unit of work and return its cursor."""
+        return self._database.execute(self.limit(sql), params)
+
+    def limit(self, sql: str) -> str:
+        """Return a statement that reads only the rows of these networks, unless it writes or locks."""
         lock = self._database.driver.lock
         if sql.startswith("SELECT") and not (lock and sql.endswith(lock)):
-            sql = limit_select(sql, self._networks, self._schema)
-        return self._database.execute(sql, params)
+            return limit_select(sql, self._networks, self._schema)
+        return sql
 
     def rows(self, query: Any) -> list[tuple[Any, ...]]:
         """Execute a peewee query and return its rows as tuples of values."""
