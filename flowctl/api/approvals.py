@@ -17,13 +17,11 @@ from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.calls.approvals import MAX_COMMENT, Approval, Verdict
 from flowctl.model.cluster.access import Right
-from flowctl.render.calls.approvals import approval_sheet
+from flowctl.render.calls.approvals import value_text
 from flowctl.services.calls import approvals
 
 _VERDICTS = {"approve": Verdict.APPROVED, "reject": Verdict.REJECTED}
 _FORM_LIMITS = Limits(body=64_000)
-_MAX_SHOWN = 100_000
-"""Characters of the value on a page."""
 _HEADERS = {
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; form-action 'self';"
     " frame-ancestors 'none'; base-uri 'none'",
@@ -90,7 +88,9 @@ class ApprovalHandlers:
         try:
             if request.method != "POST":
                 found = await asyncio.to_thread(approvals.find_by_link, control, token)
-                return _page(f"Approval: {found.socket}", self._form(found))
+                return _page(
+                    f"Approval: {found.socket}", await asyncio.to_thread(self._form, found)
+                )
             form = parse_qs((await body_of(request, _FORM_LIMITS)).decode(errors="replace"))
             word, name, comment = (form.get(key, [""])[0] for key in ("verdict", "name", "comment"))
             if word not in _VERDICTS:
@@ -110,11 +110,10 @@ class ApprovalHandlers:
         return _page(verdict.capitalize(), "<p>Your decision is recorded.</p>")
 
     def _form(self, found: Approval) -> str:
-        ((_, value),) = approval_sheet(found, self._session.control.clock.now()).texts
+        value = escape(value_text(approvals.whole_value(self._session.control, found)))
         waits = f"Waiting since {found.since:%Y-%m-%d %H:%M %Z}."
         if found.expires_at:
             waits += f" Expires {found.expires_at:%Y-%m-%d %H:%M %Z}."
-        value = escape(value if len(value) <= _MAX_SHOWN else value[:_MAX_SHOWN] + "\n…")
         return _FORM.format(waits=waits, value=value, name=approvals.MAX_NAME, comment=MAX_COMMENT)
 
 

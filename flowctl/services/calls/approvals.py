@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import hmac
+from contextlib import suppress
 from dataclasses import replace
 
 from msgspec import structs
 
-from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
+from flowctl.errors import Conflict, InvalidInput, Malformed, Misconfigured, NotFound, Refused
 from flowctl.model.calls.approvals import (
     LINK_HEADER,
     LINK_TOKEN,
@@ -26,6 +27,9 @@ from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.text.approval_links import (
+    hide_links_in_body,
+)
 from flowctl.text.formatting import one_line, printable
 
 MAX_NAME = 80
@@ -60,7 +64,7 @@ def _approval(call: HeldCall) -> Approval:
     return Approval(
         id=message.id, network=network, socket=socket, run_id=message.run_id, since=call.since,
         expires_at=call.due_at,
-        value=Value(message.body, message.content_type) if message.content_type else None,
+        value=Value(hide_links_in_body(message.body), message.content_type) if message.content_type else None,
     )  # fmt: skip
 
 
@@ -162,6 +166,18 @@ def find_by_link(control: Control, token: str) -> Approval:
             if is_open and hmac.compare_digest(digest, link_digest(token)):
                 return _approval(call)
     raise NotFound("link", "", message="this link was used, has expired, or is incomplete")
+
+
+def whole_value(control: Control, approval: Approval) -> Value | None:
+    """Return the value of an approval with the content of its stored texts, lists and objects."""
+    from flowctl.services.values.payloads import with_stored_json  # its imports take time
+
+    if approval.value is None:
+        return None
+    with suppress(NotFound, Malformed, Misconfigured):  # its references still describe it
+        value = with_stored_json(control, approval.value)
+        return Value(hide_links_in_body(value.body), value.content_type)
+    return approval.value
 
 
 def decide_by_link(control: Control, token: str, verdict: Verdict, name: str, comment: str) -> None:

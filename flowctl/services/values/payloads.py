@@ -14,13 +14,14 @@ from typing import Any
 from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
-from flowctl.model.calls.values import BYTES, JSON, MAX_SENT, Value
+from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value
 from flowctl.model.cluster.stored_values import DATABASE
 from flowctl.portable.references import (
     KEY,
     LARGE,
     MARK,
     ids_in,
+    references_in,
     whole_reference,
 )
 from flowctl.portable.value_files import FETCHED, ValueReader, ValueWriter
@@ -127,6 +128,20 @@ def self_contained(control: Control, value: Value) -> Value:
         return Value(b"".join(content(control, value)[1]), BYTES)
     with _reader(control) as reader:
         body = _encode(reader.load_json(value.body, with_data=True)).encode()
+    return Value(body, value.content_type)
+
+
+def with_stored_json(control: Control, value: Value) -> Value:
+    """Return a value in which only files, arrays and tables are references; unchanged if that is too large."""
+    is_json = value.content_type in (JSON, ARGUMENTS)
+    stored = [item for item in references_in(value.body) if item["type"] not in FORMATS]
+    if not is_json or not stored:
+        return value
+    known = control.store.values.find(ids_in(value.body))
+    if sum(known[item[KEY]].size for item in stored if item[KEY] in known) > MAX_RESULT:
+        return value
+    with _reader(control) as reader:
+        body = _encode(reader.load_json(value.body)).encode(errors="replace")
     return Value(body, value.content_type)
 
 
