@@ -66,14 +66,16 @@ def readable_columns(url: str) -> dict[str, str]:
     found = {}
     with closing(psycopg2.connect(url)) as connection, connection.cursor() as cursor:
         cursor.execute(columns)
-        parts = [
-            (table, f"flowctl_visible_{column}(id)") for table, column in PARTLY_VISIBLE.items()
-        ]
+        parts = [(table, f"{part.function}({part.key})") for table, part in PARTLY_VISIBLE.items()]
         for table, column in [
             *((table, f'"{column}"') for table, column in cursor.fetchall()),
             *parts,
         ]:
-            cursor.execute(f'SELECT {column} FROM "{table}"')
+            try:
+                cursor.execute(f'SELECT {column} FROM "{table}"')
+            except psycopg2.errors.InsufficientPrivilege:  # a function that refuses this role
+                connection.rollback()
+                continue
             values = (bytes(value) if type(value) is memoryview else value for (value,) in cursor)
             found[f"{table}.{column}".replace('"', "")] = " ".join(map(str, values))
     return found

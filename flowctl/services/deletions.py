@@ -56,7 +56,7 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
         yield f"network {name} deleted: {counts or 'it was empty'}"
         yield from running
         if limited := accounts.accounts_limited_to(control, name):
-            yield f"valid for the next network of this name: {', '.join(limited)}"
+            yield f"valid again after `undo`, but not for a new network of this name: {', '.join(limited)}"
 
     return Deletion(f"network {name} with everything in it", carry_out)
 

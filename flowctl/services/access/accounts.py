@@ -183,18 +183,8 @@ def check_managed(control: Control, name: str) -> None:
 
 
 def accounts_limited_to(control: Control, network: str) -> list[str]:
-    """Return the accounts and tokens that are limited to a network, as far as the user may list them."""
-    store = control.store
-    found = [
-        f"account {item.name}"
-        for item in store.accounts.list_accounts()
-        if network in item.networks
-    ]
-    with suppress(Denied):
-        found += [
-            f"token {item.name}" for item in store.tokens.list_tokens() if network in item.networks
-        ]
-    return found
+    """Return the accounts and tokens that are limited to a network, if the user may develop it."""
+    return control.store.accounts.limited_to(network)
 
 
 def follow_network(control: Control, network: str) -> str:
@@ -209,7 +199,7 @@ def follow_network(control: Control, network: str) -> str:
     found = [
         account for account in control.store.accounts.list_accounts() if network in account.networks
     ]
-    return _renew_permissions(control, found)
+    return renew_permissions(control, found)
 
 
 def follow_processor(control: Control, network: str, name: str) -> None:
@@ -221,14 +211,25 @@ def follow_processor(control: Control, network: str, name: str) -> None:
             for account in control.store.accounts.list_accounts()
             if any(socket.startswith(f"{network}/{name}.") for socket in account.sockets)
         ]
-        _renew_permissions(control, found)
+        renew_permissions(control, found)
 
 
-def _renew_permissions(control: Control, found: Sequence[Account]) -> str:
+def check_changeable(control: Control) -> None:
+    """Check that RabbitMQ, if it is the broker, lets its users be changed now."""
+    if control.settings.shared:
+        _users(control, _management())
+
+
+def _management() -> str:
+    return os.environ.get("FLOWCTL_MANAGEMENT", "").strip()
+
+
+def renew_permissions(control: Control, found: Sequence[Account]) -> str:
+    """Give accounts the permissions at RabbitMQ that match their rights; return what is left to do."""
     if not found or not control.settings.shared:
         return ""
     try:
-        users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", "").strip())
+        users = _users(control, _management())
     except Unavailable as error:
         return f"{first_of([account.name for account in found])} {_AFTER_UPDATE}: {error.message}"
     left = []

@@ -31,6 +31,7 @@ from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services import change_log
+from flowctl.services.access import former_rights
 from flowctl.services.cluster import extensions
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
@@ -319,6 +320,8 @@ def plan(
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
     notes += affected.join_warnings(control, changes)
+    if changes.new and origin is not Origin.VERSION:
+        notes += former_rights.warnings(control, spec.name)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
@@ -399,6 +402,8 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         NotFound: a plug leads to a socket of another network that does not exist.
     """
     check(control, planned)
+    if planned.changes.new and action != "restore":  # a version continues its deleted network
+        former_rights.end(control, planned.changes.network)
     names = renames_in(planned.changes, planned.recipe.spec)
     renamed_queues.announce(control, planned.changes.network, names)
 

@@ -8,7 +8,7 @@ from typing import Any
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.access import RIGHTS, Right, Role
 from flowctl.state.accounts.account_rules import RULES, Rule
-from flowctl.state.db.account_payloads import PayloadsHidden
+from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden
 
 _TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')
 _WRITTEN = re.compile(r'"(\w+)" = ')
@@ -33,6 +33,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
             remedy="name one of your networks with --network (flowctl whoami)",
         )
     is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in rule.payloads)
+    is_payload |= found[1] in PARTLY_VISIBLE and PARTLY_VISIBLE[found[1]].function in query
     if is_payload and query.startswith("SELECT"):
         return PayloadsHidden(found[1], user)
     right = _missing_right(rule, query)

@@ -96,11 +96,23 @@ BEGIN
 END
 $$;
 
+-- The accounts and tokens of a network, for those who could create it.
+CREATE OR REPLACE FUNCTION flowctl_limited_to(wanted text) RETURNS SETOF text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT login FROM (
+        SELECT 'account ' || name AS login, networks FROM account
+        UNION ALL SELECT 'token ' || name, networks FROM token
+    ) AS logins
+    WHERE networks::jsonb ? wanted AND flowctl_may('develop') AND COALESCE(wanted = ANY (flowctl_networks()), TRUE)
+    ORDER BY login
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_grant(who account) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
     held text[] := flowctl_rights_of(who);
     rule record;
+    hidden text[];
     readable text;
     numbers text;
 BEGIN
@@ -109,7 +121,7 @@ BEGIN
     EXECUTE format('GRANT USAGE ON SCHEMA %I TO %I', current_schema(), who.name);
     EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_set_password TO %I', who.name);
     IF 'read' = ANY (held) THEN
-        EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_visible_failure, flowctl_visible_canvas TO %I', who.name);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION @visible TO %I', who.name);
     END IF;
     IF NOT has_database_privilege(who.name, current_database(), 'CONNECT') THEN
         EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), who.name);
@@ -118,7 +130,7 @@ BEGIN
         held := held || ARRAY(SELECT name || ' everywhere' FROM unnest(held) AS name);
     END IF;
     FOR rule IN SELECT * FROM json_to_recordset('@rules')
-        AS rules (target text, reads text, payloads text[], writes jsonb)
+        AS rules (target text, reads text, payloads text[], message text, writes jsonb)
     LOOP
         SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers FROM pg_attribute
         WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
@@ -126,11 +138,16 @@ BEGIN
             EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
         END IF;
         IF rule.reads = ANY (held) OR rule.reads = '' THEN
+            hidden := CASE
+                WHEN who.hides_payloads THEN rule.payloads
+                WHEN rule.message <> '' AND NOT flowctl_reads_messages(held) THEN ARRAY[rule.message]
+                ELSE '{}'
+            END;
             SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
             WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attnum > 0
-                AND NOT attisdropped AND attname <> ALL (rule.payloads);
+                AND NOT attisdropped AND attname <> ALL (hidden);
             EXECUTE format('GRANT SELECT %s ON %I TO %I',
-                CASE WHEN who.hides_payloads AND rule.payloads <> '{}' THEN '(' || readable || ')' ELSE '' END,
+                CASE WHEN hidden <> '{}' THEN '(' || readable || ')' ELSE '' END,
                 rule.target, who.name);
         END IF;
         EXECUTE COALESCE(
@@ -175,7 +192,7 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned CASCADE;
+    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, flowctl_limited_to CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -312,6 +329,7 @@ def _fill_template(text: str, schema: str) -> str:
         "@schema": schema,
         "@responses": f"{schema}.daemon_response".replace("'", "''"),
         "@nodes": f"{schema}.node".replace("'", "''"),
+        "@visible": account_payloads.VISIBLE_FUNCTIONS,
         "@mark": account_roles.MARK,
         "@rights": {
             role: sorted(rights | ({role} & (DAEMONS | LIMITED))) for role, rights in RIGHTS.items()
@@ -321,6 +339,7 @@ def _fill_template(text: str, schema: str) -> str:
                 "target": table,
                 "reads": rule.reads,
                 "payloads": rule.payloads,
+                "message": account_payloads.MESSAGES.get(table, ""),
                 "writes": rule.writes,
             }
             for table, rule in RULES.items()

@@ -9,10 +9,10 @@ from typing import TypeVar
 from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
-from flowctl.model.cluster.access import Account, Right
+from flowctl.model.cluster.access import Account, Right, Token
 from flowctl.state.db.database import Repository, reading, representable, writing
 from flowctl.state.db.rows import delete, insert, load, update
-from flowctl.state.db.tables import AccountRow
+from flowctl.state.db.tables import AccountRow, TokenRow
 
 T = TypeVar("T")
 
@@ -45,6 +45,16 @@ class Accounts(Repository):
         )
         name, is_readable = self.database.execute(query).fetchone()
         return self._find(name) if is_readable else None
+
+    @reading
+    def limited_to(self, network: str) -> list[str]:
+        """Return the accounts and tokens that name a network, as `token NAME`; none unless the user may develop it."""
+        has_rules = "SELECT to_regprocedure('flowctl_limited_to(text)') IS NOT NULL"
+        if self._is_served and self.database.execute(has_rules).fetchone()[0]:
+            rows = self.database.unlimited.execute("SELECT flowctl_limited_to(%s)", (network,))
+            return [login for (login,) in rows.fetchall()]
+        tokens = load(self.database.unlimited, Token, TokenRow)
+        return [f"token {token.name}" for token in tokens if network in token.networks]
 
     def limits(self) -> tuple[str, ...]:
         """Return the networks that the present account is limited to; empty means all."""

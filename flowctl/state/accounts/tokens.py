@@ -48,14 +48,17 @@ class Tokens(Repository):
 
     @writing
     def follow_sockets(self, old: str, new: str) -> None:
-        """Replace the beginning of the names of sockets in tokens, such as `shop/price.`."""
+        """Rename sockets in tokens: those of a network (`shop/`), of a processor (`shop/price.`), or one."""
         for token in load(self.database.unlimited, Token, TokenRow):
-            names = tuple(
-                new + name.removeprefix(old) if name.startswith(old) else name
-                for name in token.sockets
-            )
+            names = tuple(_renamed(name, old, new) for name in token.sockets)
             if names != token.sockets:
                 update(self.database, TokenRow, [TokenRow.name == token.name], sockets=names)
+
+    @writing
+    def limit(self, token: Token) -> None:
+        """Replace the networks and sockets of a token."""
+        where = [TokenRow.name == token.name]
+        update(self.database, TokenRow, where, networks=token.networks, sockets=token.sockets)
 
     @writing
     def delete(self, name: str) -> None:
@@ -67,3 +70,8 @@ class Tokens(Repository):
         if not load(self.database, Token, TokenRow, TokenRow.name == name):
             raise NotFound("token", name, remedy="flowctl token ls")
         delete(self.database, TokenRow, TokenRow.name == name)
+
+
+def _renamed(socket: str, old: str, new: str) -> str:
+    is_meant = socket.startswith(old) if old.endswith(("/", ".")) else socket == old
+    return new + socket.removeprefix(old) if is_meant else socket

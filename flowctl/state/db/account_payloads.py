@@ -1,4 +1,7 @@
-"""Columns of JSON of which only a part is a payload: accounts with hidden payloads read the rest.
+"""Columns of which some accounts read only a part.
+
+Accounts with hidden payloads read failures and canvases without these. Accounts that cannot send read waiting
+messages without the links of approvals.
 
 They have no privilege for such a column, but for a function that returns it without that part. A query that
 the server refuses for this reason is repeated with the function, so other accounts never pay for it.
@@ -8,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from flowctl.errors import StateDenied
 
@@ -29,13 +33,75 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' = ANY (flowctl_networks()))
 $$;
 
-REVOKE EXECUTE ON FUNCTION flowctl_visible_failure, flowctl_visible_canvas FROM PUBLIC;
+-- Whether rights suffice to read whole messages: whoever can send or move them needs no link to pass an approval.
+CREATE OR REPLACE FUNCTION flowctl_reads_messages(rights text[]) RETURNS boolean
+LANGUAGE sql IMMUTABLE AS $$
+    SELECT rights && '{send,operate,develop,administer,agent,scheduler}'
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_visible_message(source text, socket text, message text) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
+DECLARE
+    link text := '(fca_)[0-9a-f]{33,64}';
+    body text := substring(message FROM '"body":"([A-Za-z0-9+/=]+)"');
+    hidden text := regexp_replace(encode(decode(body, 'base64'), 'escape'), link, '\1***', 'g');
+BEGIN
+    IF flowctl_hides_payloads() THEN
+        RAISE insufficient_privilege USING MESSAGE = 'permission denied for table ' || source;
+    ELSIF split_part(socket, '.', 1) <> ALL (flowctl_networks()) THEN
+        RETURN NULL;
+    ELSIF (SELECT flowctl_reads_messages(flowctl_rights_of(account)) FROM account WHERE name = session_user::text) THEN
+        RETURN message;
+    END IF;
+    hidden := translate(encode(decode(hidden, 'escape'), 'base64'), E'\n', '');
+    message := COALESCE(replace(message, '"body":"' || body, '"body":"' || hidden), message);
+    RETURN regexp_replace(message, link, '\1***', 'g');
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_visible_held(number bigint) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT flowctl_visible_message('held_call', socket, message) FROM held_call WHERE seq = number
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_visible_slot(number bigint) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT flowctl_visible_message('slot', socket, message) FROM slot WHERE seq = number
+$$;
+
+REVOKE EXECUTE ON FUNCTION @visible, flowctl_visible_message FROM PUBLIC;
 """
 
-REMOVED = "DROP FUNCTION IF EXISTS flowctl_visible_failure, flowctl_visible_canvas;"
 
-PARTLY_VISIBLE = {"call": "failure", "canvas": "canvas"}
-"""The column of each table that has a function `flowctl_visible_COLUMN`."""
+class VisiblePart(NamedTuple):
+    """A column, and the function that returns its visible part for the key of a row."""
+
+    column: str
+    function: str
+    key: str
+
+
+PARTLY_VISIBLE = {
+    "call": VisiblePart("failure", "flowctl_visible_failure", "id"),
+    "canvas": VisiblePart("canvas", "flowctl_visible_canvas", "id"),
+    "held_call": VisiblePart("message", "flowctl_visible_held", "seq"),
+    "slot": VisiblePart("message", "flowctl_visible_slot", "seq"),
+}
+VISIBLE_FUNCTIONS = ", ".join(part.function for part in PARTLY_VISIBLE.values())
+MESSAGES = {
+    "held_call": "message",
+    "slot": "message",
+    "firing": "message",
+    "outbox": "outgoing",
+    "call_owner": "message",
+    "canvas_slot": "body",
+    "canvas_failure": "failure",
+}
+"""The column of each table that has the input of a future call, and therefore whole links of approvals."""
+
+REMOVED = (
+    f"DROP FUNCTION IF EXISTS {VISIBLE_FUNCTIONS}, flowctl_visible_message, flowctl_reads_messages;"
+)
 
 
 class PayloadsHidden(StateDenied):
@@ -58,7 +124,7 @@ def with_visible_parts(sql: str, tables: Iterable[str]) -> str:
     if not sql.startswith(("SELECT", "WITH")):
         return sql
     for table in tables:
-        column = PARTLY_VISIBLE[table]
+        column, function, key = PARTLY_VISIBLE[table]
         for alias in re.findall(rf'"{table}" AS ("\w+")', sql):
-            sql = sql.replace(f'{alias}."{column}"', f'flowctl_visible_{column}({alias}."id")')
+            sql = sql.replace(f'{alias}."{column}"', f'{function}({alias}."{key}")')
     return sql

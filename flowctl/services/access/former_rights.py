@@ -1,0 +1,84 @@
+"""The rights in a deleted network, which end when another network gets its name.
+
+Until then they stay, so that `undo` returns the network with them.
+"""
+
+from __future__ import annotations
+
+from msgspec import structs
+
+from flowctl.errors import Refused
+from flowctl.model.cluster.access import Account, Right
+from flowctl.services import change_log
+from flowctl.services.access import accounts
+from flowctl.services.access.callers import Login
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of
+
+_DELETED = "~deleted"
+"""Makes a name that no network can have: without any name, an account or token is valid in all networks."""
+
+
+def warnings(control: Control, network: str) -> list[str]:
+    """Return what a plan for a new network reports about the rights that `end` will end."""
+    if not (logins := _former_logins(control, network)):
+        return []
+    return [
+        f"rights in the deleted network {network} will not apply to this one: {', '.join(logins)}"
+    ]
+
+
+def end(control: Control, network: str) -> None:
+    """Remove the name of a network that does not exist yet from all accounts and tokens.
+
+    Raises:
+        Refused: some have it, and the user is no administrator.
+        Unavailable: accounts have it, and RabbitMQ does not let them be changed.
+    """
+    if not (logins := _former_logins(control, network)):
+        return
+    store = control.store
+    users = filter(None, (control.token, store.accounts.current()))
+    if not all(user.may(Right.ADMINISTER) for user in users):
+        raise Refused(
+            f"a new network {network} would inherit the rights in a deleted one: {first_of(logins)}",
+            remedy="choose another name, undo the deletion, or let an administrator create the network",
+        )
+    if any(network in account.networks for account in store.accounts.list_accounts()):
+        accounts.check_changeable(control)
+    changed = store.journal.run_locked(lambda: _remove(control, network))
+    accounts.renew_permissions(control, changed)
+
+
+def _former_logins(control: Control, network: str) -> list[str]:
+    """Return who would inherit; nobody if the user is limited to this name, and so continues the network."""
+    return [] if control.limits() else accounts.accounts_limited_to(control, network)
+
+
+def _remove(control: Control, network: str) -> list[Account]:
+    store = control.store
+    if any(present.name == network for present in store.flows.networks()):
+        return []
+    tokens = [token for token in store.tokens.list_tokens() if network in token.networks]
+    limited = [account for account in store.accounts.list_accounts() if network in account.networks]
+    changed = [_without(account, network) for account in limited]
+    for token in tokens:
+        store.tokens.limit(_without(token, network))
+    if changed:
+        store.accounts.run_locked(lambda: list(map(store.accounts.update, changed)))
+    objects = (
+        *(f"token/{token.name}" for token in tokens),
+        *(f"user/{account.name}" for account in changed),
+    )
+    result = f"rights in the deleted network {network} ended"
+    change_log.note(control, "update", "flowctl apply", objects, result)
+    return changed
+
+
+def _without(login: Login, network: str) -> Login:
+    networks = tuple(name for name in login.networks if name != network)
+    sockets = tuple(name for name in login.sockets if not name.startswith(f"{network}/"))
+    if not networks:
+        networks = (network + _DELETED,)
+        sockets = tuple(name.replace("/", f"{_DELETED}/", 1) for name in login.sockets)
+    return structs.replace(login, networks=networks, sockets=sockets)

@@ -1,0 +1,102 @@
+"""A new network inherits no rights in a deleted one of its name; `undo` returns them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from flowctl.config.settings import load
+from flowctl.errors import Refused
+from flowctl.model.cluster.access import Right, Role
+from flowctl.services.access import tokens
+from flowctl.services.control import Control, open_control
+from flowctl.services.networks import networks, recipes, undo
+from tests.accounts import OWNER, Team
+from tests.screen import home, shop
+from tests.servers.postgres import PostgresServer
+
+
+def create(control: Control, name: str = "shop") -> str:
+    """Create a network, and return the warnings of its plan."""
+    planned = recipes.plan(control, recipes.from_values(shop(["parse"]) | {"network": name}, "t"))
+    recipes.apply(control, planned)
+    return " ".join(planned.warnings)
+
+
+@pytest.fixture
+def control(tmp_path: Path) -> Iterator[Control]:
+    with home(tmp_path) as made:
+        own = made.control.for_user("cli")
+        create(own, "mail")
+        create(own)
+        tokens.add(own, "both", Role.OPERATOR, ["shop", "mail"])
+        tokens.add(own, "caller", Role.CALLER, sockets=["shop/parse.do"])
+        tokens.add(own, "only", Role.OPERATOR, ["shop"])
+        networks.delete(own, "shop")
+        yield own
+
+
+def valid_in(control: Control, network: str) -> list[str]:
+    return [
+        token.name
+        for token in tokens.list_tokens(control)
+        if token.may(Right.SEND, network) or f"{network}/parse.do" in token.sockets
+    ]
+
+
+def test_a_new_network_ends_the_rights_and_its_plan_names_them(control: Control) -> None:
+    assert "token both, token caller, token only" in create(control)
+    assert valid_in(control, "shop") == []
+    assert valid_in(control, "mail") == ["both"]
+
+
+def test_undo_returns_a_network_with_its_rights(control: Control) -> None:
+    undo.undo(control)
+    assert create(control, "other") == ""
+    assert valid_in(control, "shop") == ["both", "caller", "only"]
+
+
+def test_a_token_follows_only_the_socket_that_was_renamed(control: Control) -> None:
+    control.store.tokens.follow_sockets("shop/parse.d", "shop/parse.x")
+    assert tokens.list_tokens(control)[1].sockets == ("shop/parse.do",)
+    control.store.tokens.follow_sockets("shop/parse.do", "shop/other.go")
+    assert tokens.list_tokens(control)[1].sockets == ("shop/other.go",)
+
+
+@pytest.fixture
+def team(shared_postgres: PostgresServer) -> Iterator[Team]:
+    made = Team(shared_postgres)
+    yield made
+    made.close()
+
+
+@contextmanager
+def login(team: Team, name: str, folder: Path) -> Iterator[Control]:
+    settings = load({"FLOWCTL_HOME": str(folder), "FLOWCTL_STATE": team.url(name)})
+    settings.paths.make()
+    with open_control(settings, name="test") as control:
+        yield control.for_user("cli")
+
+
+def test_only_an_administrator_ends_the_rights_of_accounts(team: Team, tmp_path: Path) -> None:
+    team.add("former_admin", Role.ADMIN)
+    team.add("former_dev", Role.DEVELOPER)
+    team.add("former_team", Role.DEVELOPER, networks=("shop",))
+    with login(team, "former_team", tmp_path) as control:  # it continues its own network
+        assert create(control) == ""
+        assert control.limits() == ("shop",)
+    with login(team, OWNER, tmp_path) as control:
+        tokens.add(control, "web", Role.OPERATOR, ["shop"])
+        networks.delete(control, "shop")
+    with (
+        login(team, "former_dev", tmp_path) as control,
+        pytest.raises(Refused, match="former_team"),
+    ):
+        create(control)
+    with login(team, "former_admin", tmp_path) as control:
+        assert "account former_team, token web" in create(control)
+        assert valid_in(control, "shop") == []
+    assert team.sql("former_team", "SELECT name FROM network") == []
