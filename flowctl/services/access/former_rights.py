@@ -38,8 +38,8 @@ def end(control: Control, network: str) -> None:
     if not (logins := _former_logins(control, network)):
         return
     store = control.store
-    users = filter(None, (control.token, store.accounts.current()))
-    if not all(user.may(Right.ADMINISTER) for user in users):
+    users = (control.token, store.accounts.current())
+    if any(user and not user.may(Right.ADMINISTER) for user in users):
         raise Refused(
             f"a new network {network} would inherit the rights in a deleted one: {first_of(logins)}",
             remedy="choose another name, undo the deletion, or let an administrator create the network",
