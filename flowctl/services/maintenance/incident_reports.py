@@ -7,6 +7,7 @@ and graphs are written from the cleaned copy of the database, so they contain no
 from __future__ import annotations
 
 import platform
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -24,6 +25,7 @@ from msgspec import Struct
 import flowctl
 from flowctl import decoding
 from flowctl.errors import FlowError, TooLarge
+from flowctl.model.ids import new_id
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.logs.log_tail import Tail
@@ -146,7 +148,11 @@ class _Report:
     def _write_state(self) -> None:
         from flowctl.state.backup.excerpts import Excerpts, lines
 
+        sockets = self._control.store.flows.sockets()
+        # The ID of a socket is the address of its webhook.
+        other_ids = {socket.id: new_id() for socket in sockets if socket.spec.webhook}
         secrets = [
+            *other_ids,
             *redaction.of_machine(self._control.settings, self._request.environ),
             *redaction.of_cluster(self._control),
         ]
@@ -155,6 +161,7 @@ class _Report:
         found = Excerpts(self._control.store.dumps.database).newest(
             payloads=own is None or not own.hides_payloads
         )
+        found = [_with_other_ids(table, other_ids) for table in found]
         if not self._request.payloads:
             self._redactor = Redactor(secrets, _inputs_of_failures(found))
         cleaned = [clean(table, self._redactor, payloads=self._request.payloads) for table in found]
@@ -248,6 +255,19 @@ def _record(line: Line, redactor: Redactor) -> str:
         stream = "stdout" if line.level == "print" else line.level
         record |= {"stream": stream, "socket": line.source, "call": line.call_id}
     return msgspec.json.encode(record).decode() + "\n"
+
+
+def _with_other_ids(table: TableExcerpt, other_ids: Mapping[str, str]) -> TableExcerpt:
+    """Return an excerpt in which IDs are replaced wherever they occur, so that rows still refer to each other."""
+    if not other_ids:
+        return table
+    known = re.compile("|".join(other_ids))
+
+    def replaced(cell: Any) -> Any:
+        is_text = isinstance(cell, str)
+        return known.sub(lambda found: other_ids[found[0]], cell) if is_text else cell
+
+    return table._replace(rows=[list(map(replaced, row)) for row in table.rows])
 
 
 def _inputs_of_failures(tables: Iterable[TableExcerpt]) -> Iterator[str]:

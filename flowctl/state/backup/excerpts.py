@@ -72,7 +72,8 @@ class Excerpts(Repository):
 
     def _excerpt(self, table: type[Table], hidden: Sequence[str]) -> TableExcerpt:
         name, fields = table_name(table), table._meta.columns  # noqa: SLF001
-        empty = set(hidden) - {PARTLY_VISIBLE.get(name)}
+        part = PARTLY_VISIBLE.get(name)
+        empty = set(hidden) - {part and part.column}
         columns = ", ".join("''" if column in empty else f'"t"."{column}"' for column in fields)
         select = f'SELECT {columns} FROM "{name}" AS "t"'
         newest = f'ORDER BY "{_NEWEST[name]}" DESC' if name in _NEWEST else ""
