@@ -318,6 +318,7 @@ def test_a_viewer_finds_no_link_in_any_command_or_table(vault: Vault, tmp_path: 
             *OUTPUTS.replace("\n", ";").replace("CALL", vault.calls[0]).strip("; ").split(";"),
             *(f"ls {plural_of(kind)}" for kind in KINDS),
             *(f"{command} {call}" for command in OF_CALLS[:2] for call in vault.calls),
+            f"show call {unsent.id}",
             *(f"{command} {vault.calls[0]}" for command in OF_CALLS[2:]),
             *(f"show {kind} {name}" for kind, names in names_by_kind(vault) for name in names),
         ]
@@ -328,5 +329,6 @@ def test_a_viewer_finds_no_link_in_any_command_or_table(vault: Vault, tmp_path: 
         for command in ("ls approvals", "show join", "show call"):
             assert any(place.startswith(command) for place in places_with(found, PAYLOAD)), command
         assert places_with(found, vault.link, SECRET, vault.webhook) == []
+        assert places_with(found, "may not read the inputs") == []
     finally:
         cluster.flowctl("user", "delete", "guarded", "-y")
