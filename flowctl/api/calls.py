@@ -22,7 +22,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import Denied, InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
-from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.tags import selector
@@ -189,7 +189,7 @@ class CallHandlers:
                 if answer is None:
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
-            check_socket(token, Right.READ, call.network, call.socket)
+            _check_call(control, token, Right.READ, call)
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
@@ -218,7 +218,7 @@ class CallHandlers:
                 if not token.sockets:
                     check(token, Right.READ, next(iter(token.networks), ""))
             else:
-                check_socket(token, Right.READ, call.network, call.socket)
+                _check_call(control, token, Right.READ, call)
             return control.limit_to(token)
 
         control = await asyncio.to_thread(authorize)
@@ -235,12 +235,12 @@ class CallHandlers:
             token, control = token_of(self._session, request), self._session.control
             check(token, Right.SEND, next(iter(token.networks), ""))
             try:
-                network = queued.find(control.limit_to(token), call_id).call.network
+                call = queued.find(control.limit_to(token), call_id).call
             except NotFound:
                 if token.networks:
                     raise
-                network = ""
-            check(token, Right.SEND, network)
+            else:
+                _check_call(control, token, Right.SEND, call)
             return cancellations.cancel(control.limit_to(token).for_user("api"), call_id)
 
         gone = await asyncio.to_thread(act)
@@ -275,6 +275,12 @@ class CallHandlers:
         return json_response(
             {"version": VERSION, "kind": "cancelled runs", "items": builtin(gone)}, status=status
         )
+
+
+def _check_call(control: Control, token: Token, right: Right, call: Call) -> None:
+    """Refuse as `check_socket` does; tokens have the present names, and calls those of their time."""
+    place = calls.present_socket(control, call) if token.networks else (call.network, call.socket)
+    check_socket(token, right, *place)
 
 
 def _options(request: Request, token: Token) -> SendOptions:

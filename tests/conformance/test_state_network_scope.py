@@ -9,7 +9,7 @@ import pytest
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import Desired
-from flowctl.state.db.network_scope import CONDITIONS, SHARED
+from flowctl.state.db.network_scope import CONDITIONS, RECORDS, SHARED
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import Store
@@ -29,8 +29,8 @@ def both(store: Store) -> Store:
 
 
 def test_every_table_is_limited_or_shared() -> None:
-    assert {table_name(table) for table in ALL} == {*CONDITIONS, *SHARED}
-    assert SHARED.isdisjoint(CONDITIONS)
+    assert {table_name(table) for table in ALL} == {*CONDITIONS, *RECORDS, *SHARED}
+    assert SHARED.isdisjoint({*CONDITIONS, *RECORDS})
 
 
 @pytest.mark.quick

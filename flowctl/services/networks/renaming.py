@@ -21,7 +21,7 @@ from flowctl.recipe.changes.diff import diff, differences
 from flowctl.recipe.load.new_names import renamed_network
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
-from flowctl.services.access import accounts
+from flowctl.services.access import accounts, former_rights
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, renamed_queues, renamed_uses
@@ -66,6 +66,7 @@ def rename_network(control: Control, old: str, new: str) -> str:
     control.store.flows.network(old)
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
+    former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)
     return accounts.follow_network(control, new)
 

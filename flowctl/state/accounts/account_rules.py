@@ -14,6 +14,7 @@ from flowctl.model.calls.messages import OMITTED
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
+from flowctl.state.accounts.account_names import IS_OWN_CALL, IS_OWN_RECORD
 
 NETWORKS = "((SELECT flowctl_networks())::text[])"
 """The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
@@ -244,7 +245,7 @@ RULES: dict[str, Rule] = {
         limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), OF_HOST),
     ),
     "call": Rule(
-        _in_networks("network"),
+        _if_limited(IS_OWN_RECORD),
         {
             "send": "INSERT, UPDATE",
             "operate": "DELETE",
@@ -438,7 +439,7 @@ RULES: dict[str, Rule] = {
     ),
     # Events without a network are those of hosts and schedulers, and of cancelled runs.
     "event": Rule(
-        _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND kind <> 'network')"),
+        _if_limited(f"{IS_OWN_RECORD} OR (network = '' AND kind <> 'network')"),
         {
             "send": "INSERT",
             "operate": "INSERT, DELETE",
@@ -585,7 +586,7 @@ _allow_callers("processor", _HAS_SOCKET.format("processor", "own.processor = pro
 _allow_callers(
     "task", _HAS_SOCKET.format("task", "(own.processor, own.task) = (task.processor, task.name)")
 )
-_allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
+_allow_callers("call", IS_OWN_CALL)
 _allow_callers("result")
 _allow_callers("stream_value")
 _allow_callers("task_entry", "EXISTS (SELECT 1 FROM call WHERE call.id = task_entry.id)")

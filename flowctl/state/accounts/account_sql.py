@@ -22,6 +22,7 @@ from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.state.accounts import (
     account_history,
     account_hosts,
+    account_names,
     account_queues,
     account_roles,
     account_triggers,
@@ -75,7 +76,7 @@ BEGIN
             SELECT call_id, body FROM result UNION ALL SELECT call_id, body FROM stream_value
         ) AS returned JOIN call ON call.id = call_id
         WHERE position('"$flowctl"' IN body) > 0 AND position(convert_to(value_id, 'UTF8') IN body) > 0
-            AND call.network || '/' || call.socket = ANY ((SELECT flowctl_sockets())::text[])
+            AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at)
     );
 END
 $$;
@@ -201,6 +202,7 @@ _REMOVED = "".join(
         account_history.REMOVED,
         account_queues.REMOVED,
         account_hosts.REMOVED,
+        account_names.REMOVED,
         account_roles.REMOVED,
         account_payloads.REMOVED,
         _REMOVE,
@@ -311,6 +313,7 @@ def _statements() -> str:
         (
             account_hosts.FUNCTIONS,
             _FUNCTIONS,
+            account_names.FUNCTIONS,
             account_roles.FUNCTIONS,
             account_payloads.FUNCTIONS,
             account_triggers.FUNCTIONS,

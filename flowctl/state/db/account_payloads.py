@@ -22,7 +22,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT CASE WHEN flowctl_hides_payloads()
         THEN regexp_replace(failure, ',"(input|details)":.*', '}') ELSE failure END
     FROM call WHERE id = call_id COLLATE "C" AND failure IS NOT NULL
-        AND COALESCE(network = ANY (flowctl_networks()), TRUE)
+        AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') = ANY (flowctl_networks()), TRUE)
 $$;
 
 CREATE OR REPLACE FUNCTION flowctl_visible_canvas(canvas_id text) RETURNS text

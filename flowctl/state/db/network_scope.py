@@ -8,14 +8,19 @@ to make it (`Control.may_write`).
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
+from flowctl.model.networks.name_history import NameChange, NameHistory, Span
 from flowctl.state.db.database import Database
+from flowctl.state.db.fields import micros, moment
 
 Condition = Callable[[str, str], str]
 """Returns the condition for the visible rows from the list of networks in SQL and the prefix of tables."""
+_OF_HOSTS = "network = '' AND kind IN ('agent', 'node', 'scheduler')"
+"""Rows about hosts and schedulers, which serve all networks."""
+_NETWORK_NAMES = "SELECT seq, at, old, new FROM name_change WHERE old = replace(old, '.', '') || '.' ORDER BY seq"
 
 
 def _equals(column: str) -> Condition:
@@ -33,17 +38,21 @@ def _begins(column: str, separator: str) -> Condition:
     return condition
 
 
-def _call(networks: str, schema: str) -> str:
+def _call(recorded: str, schema: str) -> str:
     """Select calls; SQLite has no statistics, and would prefer the index of networks to those of IDs and runs."""
-    condition = f"network IN ({networks})"
-    return f"likelihood({condition}, 0.1)" if schema else condition
+    return f"likelihood({recorded}, 0.1)" if schema else recorded
 
 
-def _of_call(column: str) -> Condition:
-    return lambda networks, schema: (
-        f'EXISTS (SELECT 1 FROM {schema}"call" AS owner WHERE owner.id = {column}'
-        f" AND owner.network IN ({networks}))"
-    )
+def _of_call(recorded: str, schema: str) -> str:
+    return f'EXISTS (SELECT 1 FROM {schema}"call" AS owner WHERE owner.id = call_id AND {recorded})'
+
+
+def _event(recorded: str, _schema: str) -> str:
+    return f"({recorded} OR {_OF_HOSTS})"
+
+
+def _with_hosts(networks: str, _schema: str) -> str:
+    return f"(network IN ({networks}) OR {_OF_HOSTS})"
 
 
 def _sample(networks: str, schema: str) -> str:
@@ -54,11 +63,6 @@ def _sample(networks: str, schema: str) -> str:
         f" OR kind = 'network' AND object IN ({networks})"
         f" OR kind = 'worker' AND object IN ({workers}) OR kind = 'agent')"
     )
-
-
-def _with_hosts(networks: str, _schema: str) -> str:
-    """Select the rows of the networks, and those about hosts and schedulers, which serve all of them."""
-    return f"(network IN ({networks}) OR network = '' AND kind IN ('agent', 'node', 'scheduler'))"
 
 
 def _owner(networks: str, schema: str) -> str:
@@ -90,18 +94,22 @@ CONDITIONS: Mapping[str, Condition] = {
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire", "held_call"), _begins("socket", ".")),
     **dict.fromkeys(("outbox", "timer", "queue_trait"), _begins("queue", ".")),
-    "call": _call,
     "call_owner": _owner,
-    **dict.fromkeys(("alert", "event"), _with_hosts),
+    "alert": _with_hosts,
     "trash": _begins("origin", "."),
-    **dict.fromkeys(("result", "stream_value"), _of_call("call_id")),
     "sample": _sample,
     "stored_value": _stored_value,
     "token": _no_rows,
     "account": _no_rows,
     "account_host": _no_rows,
 }  # fmt: skip
-"""The condition for the visible rows of each table."""
+"""The condition for the visible rows of each table, apart from records."""
+RECORDS: Mapping[str, Condition] = {
+    "call": _call,
+    "event": _event,
+    **dict.fromkeys(("result", "stream_value"), _of_call),
+}
+"""Records keep the name that their network had. These get the result of `_recorded` for the list of networks."""
 SHARED = frozenset(
     {
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
@@ -113,18 +121,42 @@ SHARED = frozenset(
 _WORD = re.compile(r"\w+")
 
 
+def _quoted(names: Iterable[str]) -> str:
+    return ", ".join("'{}'".format(name.replace("'", "''")) for name in names)
+
+
+def _recorded(spans: Sequence[Span]) -> str:
+    """Return the condition that a record has one of these names of networks, and is from its period."""
+    always = [span.name[:-1] for span in spans if not (span.since or span.until)]
+    tests = [f"network IN ({_quoted(always)})"] if always else []
+    for name, since, until in spans:
+        bounds = [f"at {sign} {micros(at)}" for sign, at in ((">", since), ("<=", until)) if at]
+        if bounds:
+            tests.append(" AND ".join([f"network = {_quoted([name[:-1]])}", *bounds]))
+    return f"({' OR '.join(tests) or '1 = 0'})"
+
+
 @lru_cache(4000)
-def limit_select(sql: str, networks: tuple[str, ...], schema: str = "") -> str:
-    """Return a SELECT that reads only rows of these networks; `schema` precedes the names of tables.
+def _reads_records(sql: str) -> bool:
+    return not RECORDS.keys().isdisjoint(_WORD.findall(sql))
+
+
+@lru_cache(4000)
+def limit_select(
+    sql: str, networks: tuple[str, ...], schema: str = "", spans: tuple[Span, ...] = ()
+) -> str:
+    """Return a SELECT that reads only rows of these networks, and the records in `spans`.
+
+    `schema` precedes the names of tables.
 
     >>> limit_select('SELECT name FROM "plug"', ("shop", "mail"))
     'WITH "plug" AS (SELECT * FROM "plug" WHERE network IN (\\'shop\\', \\'mail\\')) SELECT name FROM "plug"'
     """
-    named = ", ".join("'{}'".format(name.replace("'", "''")) for name in networks)
     words = set(_WORD.findall(sql))
     tables = ", ".join(
-        f'"{table}" AS (SELECT * FROM {schema}"{table}" WHERE {condition(named, schema)})'
-        for table, condition in CONDITIONS.items()
+        f'"{table}" AS (SELECT * FROM {schema}"{table}" WHERE {condition(own, schema)})'
+        for conditions, own in ((CONDITIONS, _quoted(networks)), (RECORDS, _recorded(spans)))
+        for table, condition in conditions.items()
         if table in words
     )
     return f"WITH {tables} {sql}" if tables else sql
@@ -151,8 +183,18 @@ class ScopedDatabase:
         """Return a statement that reads only the rows of these networks, unless it writes or locks."""
         lock = self._database.driver.lock
         if sql.startswith("SELECT") and not (lock and sql.endswith(lock)):
-            return limit_select(sql, self._networks, self._schema)
+            spans = self._spans() if _reads_records(sql) else ()
+            return limit_select(sql, self._networks, self._schema, spans)
         return sql
+
+    def _spans(self) -> tuple[Span, ...]:
+        """Return the names that the networks have had, each with its period."""
+        changes = [
+            NameChange(seq=seq, at=moment(at), old=old, new=new, keeps_keys=True)
+            for seq, at, old, new in self._database.execute(_NETWORK_NAMES).fetchall()
+        ]
+        history = NameHistory(changes)
+        return tuple(span for name in self._networks for span in history.spans(f"{name}."))
 
     def rows(self, query: Any) -> list[tuple[Any, ...]]:
         """Execute a peewee query and return its rows as tuples of values."""

@@ -1,0 +1,70 @@
+"""Which records an account reads: these keep the names that their network and socket had at their time."""
+
+from __future__ import annotations
+
+FUNCTIONS = """
+-- As `NameHistory.present`, for a network (`shop.`) or a socket.
+CREATE OR REPLACE FUNCTION flowctl_present_name(name text, moment bigint) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
+DECLARE
+    present text := name;
+    change record;
+BEGIN
+    FOR change IN SELECT at, old, new, right(old, 1) = '.' AS is_prefix FROM name_change ORDER BY seq LOOP
+        IF change.new <> '' THEN
+            IF present = change.old OR change.is_prefix AND starts_with(present, change.old) THEN
+                present := change.new || substr(present, length(change.old) + 1);
+            END IF;
+        ELSIF change.at < moment AND (name = change.old OR change.is_prefix AND starts_with(name, change.old)) THEN
+            present := name;
+        END IF;
+    END LOOP;
+    RETURN present;
+END
+$$;
+
+-- The names that the networks of the present account have had, each with its period.
+CREATE OR REPLACE FUNCTION flowctl_periods() RETURNS TABLE (name text, since bigint, until bigint)
+LANGUAGE sql STABLE SECURITY DEFINER ROWS 2 COST 1 SET search_path = @schema, pg_temp AS $$
+    WITH changes AS (
+        SELECT rtrim(old, '.') AS name, new, at FROM name_change WHERE old = replace(old, '.', '') || '.'
+    ), ends AS (
+        SELECT name, at AS until FROM changes WHERE new = ''
+        UNION SELECT name, 9223372036854775807 FROM changes
+        UNION SELECT unnest(flowctl_networks()), 9223372036854775807
+    ), periods AS (
+        SELECT name, COALESCE(lag(until) OVER (PARTITION BY name ORDER BY until), -1) AS since, until FROM ends
+    )
+    SELECT * FROM periods
+    WHERE rtrim(flowctl_present_name(name || '.', until), '.') = ANY ((SELECT flowctl_networks())::text[])
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_has_renamings() RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT EXISTS (SELECT 1 FROM name_change)
+$$;
+
+-- Whether a name meant one of the sockets of the present caller at a time.
+CREATE OR REPLACE FUNCTION flowctl_was_own_socket(name text, moment bigint) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT regexp_replace(flowctl_present_name(name, moment), '[.]', '/') = ANY (flowctl_sockets())
+$$;
+
+REVOKE EXECUTE ON FUNCTION flowctl_present_name FROM PUBLIC;
+"""
+
+REMOVED = """
+DROP FUNCTION IF EXISTS flowctl_present_name, flowctl_periods, flowctl_has_renamings,
+    flowctl_was_own_socket CASCADE;
+"""
+
+IS_OWN_RECORD = (
+    "EXISTS (SELECT 1 FROM flowctl_periods() AS own"
+    " WHERE own.name = network AND at > own.since AND at <= own.until)"
+)
+"""The condition that a call or an event belongs to the networks of an account that is limited to some."""
+IS_OWN_CALL = (
+    "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || socket, at)"
+    " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"
+)
+"""The condition that a call is one of the sockets of a caller."""
