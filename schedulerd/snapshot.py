@@ -14,7 +14,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.planning import findings
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents
+from flowctl.services.queues import backlog
 from schedulerd.flow_cache import REVISION_MAX_AGE, CachedFlows, FlowCache
 from schedulerd.queues.quiet_queues import QuietQueues
 
@@ -60,9 +60,7 @@ class SnapshotReader:
         if not model.queues:
             return {}, None
         try:
-            depths = self.quiet.measure(
-                model, fleet, partial(queue_contents.due_depths, self._control)
-            )
+            depths = self.quiet.measure(model, fleet, partial(backlog.due_depths, self._control))
         except BrokerUnavailable as error:
             return {}, findings.blocked_broker(error.message, error.remedy)
         return depths, obstacles.broker(self._control)

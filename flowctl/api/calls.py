@@ -187,6 +187,7 @@ class CallHandlers:
                 missing = self._missing(call_id)
                 answer = missing.cancelled_outcome(control.limit_to(token), at_once=True)
                 if answer is None:
+                    missing.refuse_unknown(control)
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
             _check_call(control, token, Right.READ, call)

@@ -28,7 +28,7 @@ from flowctl.model.cluster.requests import Request
 from flowctl.model.networks.naming import is_trash, parked_queue
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import respond
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.queues.bulk_move import SLICE
 
 log = logging.getLogger(__name__)
@@ -122,7 +122,7 @@ class QueueRequests:
         match request.act:
             case QueueAction.PEEK:
                 queue, limit, offset = request.queues[0], request.limit, request.offset
-                found = queue_contents.peek(self._control, queue, limit=limit, offset=offset)
+                found = backlog.peek(self._control, queue, limit=limit, offset=offset)
                 return QueueAnswer(messages=tuple(_fitting_messages(found)))
             case QueueAction.LOCATE:
                 return self._locate(request)
@@ -130,7 +130,7 @@ class QueueRequests:
                 return QueueAnswer(count=self._change(request))
 
     def _locate(self, request: QueueRequest) -> QueueAnswer:
-        position = self._control.broker.locate((request.ids or ("",))[0], request.queues)
+        position = backlog.locate(self._control, (request.ids or ("",))[0], request.queues)
         # A delayed message may be for a queue that the account does not see.
         if position is None or position.queue not in request.queues:
             return QueueAnswer()
@@ -141,23 +141,23 @@ class QueueRequests:
         control, (queue, *others) = self._control, request.queues
         match request.act:
             case QueueAction.PURGE:
-                return queue_contents.delete(control, queue)
+                return backlog.delete(control, queue)
             case QueueAction.REMOVE:
-                return queue_contents.delete(control, queue, request.ids or ())
+                return backlog.delete(control, queue, request.ids or ())
             case QueueAction.MOVE:
-                count = queue_contents.move(
+                count = backlog.move(
                     control, queue, others[0], ids=request.ids, limit=request.limit
                 )
                 # A long queue is purged in several requests, and the trash is read after the last one.
                 if is_trash(others[0]) and (
                     count < SLICE or not queues.count_waiting(control, [queue])
                 ):
-                    queue_contents.end_trashed(control, others[0])
+                    backlog.end_trashed(control, others[0])
                 return count
             case QueueAction.DELETE:
                 return sum(control.broker.delete(name) for name in request.queues)
             case QueueAction.EMPTY:
-                return queue_contents.delete_queues(control, request.queues)
+                return backlog.delete_queues(control, request.queues)
             case _:
                 self._declare(request.queues)
                 return 0

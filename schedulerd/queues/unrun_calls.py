@@ -21,7 +21,7 @@ from flowctl.model.states import ProcessorStatus
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import orphaned_queues, queue_contents, queues, unrun_calls
+from flowctl.services.queues import backlog, orphaned_queues, queues, unrun_calls
 from schedulerd.flow_cache import CachedFlows, FlowCache
 
 INTERVAL = 1.0
@@ -81,7 +81,7 @@ class UnrunCalls:
         self._expire(model)
         expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
         names = expiring | self._find_orphans(model)
-        depths = queue_contents.depths(control, sorted(names)) if names else {}
+        depths = backlog.depths(control, sorted(names)) if names else {}
         counts = {
             name: count
             for name, depth in depths.items()
@@ -174,7 +174,7 @@ class UnrunCalls:
         if is_changed or now >= self._search_at:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
             self._orphans = set(names) - renamed_queues.present_names(control, names).keys()
-            queue_contents.settle_late_arrivals(control, self._orphans)
+            backlog.settle_late_arrivals(control, self._orphans)
             # Workers return the messages of a removed socket a moment later.
             self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(ORPHANS_INTERVAL))
             self._revision = model.revision

@@ -29,7 +29,7 @@ from flowctl.services.control import open_control
 from flowctl.services.maintenance import backups
 from flowctl.services.monitoring import joins
 from flowctl.services.networks import affected, renamed_queues, renaming, undo
-from flowctl.services.queues import queue_contents, queues, trash
+from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.timers import CancelledTimers
 from flowctl.services.records import retention
 from flowctl.state import schema
@@ -382,10 +382,8 @@ def test_values_in_joins_prevent_a_deletion(stage, kind):
 
 
 def test_pages_of_a_queue_continue_from_place_to_place(stage):
-    every = [message.id for message in queue_contents.peek(stage.control, stage.socket, limit=99)]
-    pages = [
-        queue_contents.peek(stage.control, stage.socket, limit=2, offset=n) for n in range(0, 10, 2)
-    ]
+    every = [message.id for message in backlog.peek(stage.control, stage.socket, limit=99)]
+    pages = [backlog.peek(stage.control, stage.socket, limit=2, offset=n) for n in range(0, 10, 2)]
     assert [message.id for page in pages for message in page] == every
     assert len(every) == len(HoldReason) + 3
 

@@ -31,7 +31,7 @@ from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import renaming, undo
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.state.store import Store
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import unrun_calls
@@ -396,7 +396,7 @@ def test_accounts_have_the_rights_to_end_and_reopen_calls(
             owner.broker.publish([Outgoing(queue=GATHERED, message=values[1])])
             with team.store(f"unrun_{role}") as store:
                 for queue in (WORK, GATHERED):
-                    queue_contents.delete(replace(opened, store=store), queue)
+                    backlog.delete(replace(opened, store=store), queue)
             assert (end_of(owner, canvas), end_of(owner, values[0].id)) == (
                 ("finished", ""),
                 ("joined", ""),

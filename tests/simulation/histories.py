@@ -16,7 +16,7 @@ from agentd.local.memory_broker import MemoryBroker
 from agentd.local.shared_flow import SharedFlow
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import orphaned_queues, queue_contents, queues, unrun_calls
+from flowctl.services.queues import orphaned_queues, queues, unrun_calls
 from tests.simulation import local, operations
 from tests.simulation.course import Outcome
 from tests.simulation.graph import INNER, Flow
@@ -100,8 +100,11 @@ class _InterruptedRuntime(local.LocalRuntime):
     def interrupt(self, trial: Trial) -> bool:
         was_stopped = self._drain()
         self._moment += not was_stopped
-        if not self._is_due() or self._shared.queue.is_paused:
+        if self._shared.queue.is_paused:
             return was_stopped
+        if not self._is_due():
+            # Canvases send their steps to the names that sockets had at their start.
+            return renamed_queues.follow(self.control, is_complete=True) > 0 or was_stopped
         _, name = self._pending.pop(0)
         with self._operating():
             getattr(self._operations, name)()
@@ -138,8 +141,13 @@ class _InterruptedRuntime(local.LocalRuntime):
         self._shared.queue.scheduler.run()
         renamed_queues.follow_soon(control)
         rows = orphaned_queues.rows(control, "", queues.model_queue_names(control))
-        for name in queues.count_waiting(control, [row.name for row in rows]):
-            unrun_calls.end_orphaned(control, name, queue_contents.browse(control, name))
+        names = {row.name for row in rows}
+        names -= renamed_queues.present_names(control, sorted(names)).keys()
+        for name in queues.count_waiting(control, names):
+            messages = queues.all_messages(control, name)
+            # Their gathers and canvases would learn that they do not come; then the undo must be in time.
+            if not any(message.gathers or message.canvas for message in messages):
+                unrun_calls.end_orphaned(control, name, [messages])
 
     def restart_workers(self) -> None:
         shared, former = self._shared, self._shared.queue

@@ -26,7 +26,7 @@ from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.runs.unrecorded_calls import unrecorded_processors
 from flowctl.text.formatting import first_of, plural
 
@@ -161,7 +161,7 @@ def _exists(
 
 def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     full = queues.find(control, name)
-    depth = queue_contents.depths(control, [full]).get(full)
+    depth = backlog.depths(control, [full]).get(full)
     held, running = (depth.total, depth.unacked) if depth else (0, 0)
     state = waiting.ConditionState(held <= most, f"{full} contains {plural(held, 'message')}")
     needs_consumer = held - running > most  # running calls end in any case

@@ -13,7 +13,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.records import keys
 
 
@@ -68,7 +68,7 @@ def balance(control: Control, targets: Sequence[Socket], count: int) -> list[Soc
     if len(targets) == 1:
         return [targets[0]] * count
     queues.declare(control, [spec for target in targets for spec in queues.socket_specs(target)])
-    depths = queue_contents.due_depths(control, [target.queue for target in targets])
+    depths = backlog.due_depths(control, [target.queue for target in targets])
     load = [depths[target.queue].waiting + depths[target.queue].unacked for target in targets]
     chosen = []
     for _ in range(count):

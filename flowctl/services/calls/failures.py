@@ -20,6 +20,7 @@ from flowctl.planning.causes.explaining import compare
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.queues import backlog
 from flowctl.services.records import call_pages
 
 MOST = 2_000
@@ -84,7 +85,7 @@ def _group(
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
     sockets = {dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)}
     try:
-        depths = control.broker.depth(list(sockets))
+        depths = backlog.due_depths(control, list(sockets))
     except BrokerUnavailable:
         return None
     return {(sockets[n].network, sockets[n].name): depth.ready for n, depth in depths.items()}

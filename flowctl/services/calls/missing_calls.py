@@ -32,6 +32,7 @@ class MissingCall:
         self._search_at: float | None = None
         self._was_missing = False
         self._times_found = 0
+        self._is_unknown: bool | None = None
 
     def cancelled_outcome(self, control: Control, *, at_once: bool = False) -> Answer | None:
         """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
@@ -65,6 +66,21 @@ class MissingCall:
         self._search_at = control.clock.monotonic() + pause
         return answer
 
+    def refuse_unknown(self, control: Control) -> None:
+        """Raise `NotFound` at once if the call is in no queue; this searches only until it has found a message."""
+        if self._is_unknown is not False:
+            self._is_unknown = self.is_unknown(control)
+        if self._is_unknown:
+            raise self._not_found()
+
+    def _not_found(self) -> NotFound:
+        return NotFound(
+            "call",
+            self._ids[-1],
+            message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
+            remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
+        )
+
     def is_unknown(self, control: Control) -> bool:
         """Return whether the call is certainly in no queue; False if a search would disturb or miss it."""
         try:
@@ -85,12 +101,7 @@ class MissingCall:
             self._was_missing = error.remedy != queued.UNSEARCHED
             if not (was_missing and self._was_missing):
                 return None
-            raise NotFound(
-                "call",
-                self._ids[-1],
-                message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
-                remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
-            ) from error
+            raise self._not_found() from error
         if not call.is_unrun:
             self._times_found += 1
             return None

@@ -30,7 +30,7 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events, waits
-from flowctl.services.queues import queues, trash
+from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.records import tags
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import clock_time, plural
@@ -110,13 +110,13 @@ def _search(control: Control, name: str) -> QueuedCall:
     for timeout in (0.0,) if is_embedded else _SEARCHES:
         try:
             control.may_read_messages(*control.limits())
-            place = control.broker.locate(name, rows)
+            place = backlog.locate(control, name, rows)
         except Denied:  # the user may not read queues, but records
             place, remedy = None, UNSEARCHED
-        if place:
-            return _describe_queued(control, place, rows.get(place.queue))
         if held := _find_held(control, name):
             return held
+        if place:
+            return _describe_queued(control, place, rows.get(place.queue))
         if call := _await_record(control, name, 0.0 if outside else timeout):
             return QueuedCall(call=call)
         if outside:

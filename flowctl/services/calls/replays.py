@@ -44,7 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -135,7 +135,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
         if which.socket in ("", socket.name)
     }
     since, until, found = which.filter.since, which.filter.until, []
-    for dead, depth in control.broker.depth(sockets).items():
+    for dead, depth in backlog.due_depths(control, sockets).items():
         letters = queues.all_messages(control, dead) if depth.ready else []
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
         recorded = {call.id for call in ended}
@@ -493,7 +493,7 @@ def _return_edited(
     )
     control.store.traffic.retries.reopen([call.id])
     _send(control, socket, message, letter.origin if has_origin else "")
-    control.broker.remove(dead_queue(socket.queue), call.id)
+    backlog.forget_letter(control, dead_queue(socket.queue), call.id)
 
 
 def collectors_around(control: Control, socket: Socket) -> list[Collector]:
@@ -537,7 +537,7 @@ def _send(control: Control, socket: Socket, message: Message, queue: str = "") -
     except PublishFailed as error:
         if not error.is_full:
             raise
-        queue_contents.wait_for_room(control, outgoing)
+        backlog.wait_for_room(control, outgoing)
 
 
 def note(control: Control, action: str, notes: Iterable[tuple[Call, str]]) -> None:

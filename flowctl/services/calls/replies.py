@@ -34,6 +34,7 @@ from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.services.queues import backlog
 from flowctl.system.backoff import Backoff
 
 T = TypeVar("T")
@@ -241,8 +242,8 @@ def _describe_queued(control: Control, socket: Socket) -> str:
         why = f"{socket.processor} was removed or renamed"
     if why:
         return f"{calls.QUEUED}: {why}"
-    depth = control.broker.depth([socket.queue]).get(socket.queue)
-    return calls.QUEUED if depth is None or depth.ready else RECEIVED
+    depth = backlog.due_depths(control, [socket.queue]).get(socket.queue)
+    return calls.QUEUED if depth is None or depth.waiting else RECEIVED
 
 
 class Requester(ProcessBound):

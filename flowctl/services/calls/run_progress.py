@@ -27,7 +27,7 @@ from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import plural
 
@@ -174,7 +174,7 @@ def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> 
     if any(call.id in owners for call in found):
         return True
     # Not timers: a call that waits for a retry has a record.
-    return any(depth.total for depth in control.broker.depth(names).values())
+    return any(depth.total for depth in backlog.due_depths(control, names).values())
 
 
 def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:

@@ -33,7 +33,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control, current_user
 from flowctl.services.maintenance.held_messages import WorkerSurvey
-from flowctl.services.queues import orphaned_queues, queues
+from flowctl.services.queues import backlog, orphaned_queues, queues
 from flowctl.services.values import collection
 from flowctl.services.values.transfers import chunks_for_dump
 from flowctl.services.waiting import ConditionState, until
@@ -235,9 +235,8 @@ def content(control: Control) -> str:
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
     calls = plural(control.store.traffic.calls.count(CallFilter()), "call")
-    messages = _count_waiting(control).total() + sum(
-        control.store.timers.counts(queues.every_queue(control)).values()
-    )
+    depths = backlog.depths(control, queues.every_queue(control)).values()
+    messages = sum(depth.total for depth in depths)
     return f"{networks}, {calls} and {plural(messages, 'message')}"
 
 

@@ -15,7 +15,7 @@ from flowctl.planning import findings
 from flowctl.recipe.syntax.units import rate_text
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
+from flowctl.services.queues import backlog, queues
 from flowctl.services.queues.orphaned_queues import LEFT
 
 _ORPHAN = "its socket or plug was removed"
@@ -80,7 +80,7 @@ def _fully_busy(
 
 def reason(control: Control, queue: str) -> str:
     """Return why the messages of a queue are not consumed; empty if they are."""
-    depth = control.broker.depth([queue]).get(queue)
+    depth = backlog.due_depths(control, [queue]).get(queue)
     if depth is None:
         return ""
     rows = [row for row in queues.rows_of(control) if row.name == queue]

@@ -27,7 +27,7 @@ from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 
 _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
 """The outcomes that are recorded, and therefore counted."""
@@ -136,7 +136,7 @@ def _place(processor: Processor) -> tuple[str, str]:
 def _queues(control: Control) -> Iterator[Metric]:
     rows = queues.rows_of(control)
     try:
-        depths = queue_contents.depths(control, [row.name for row in rows])
+        depths = backlog.depths(control, [row.name for row in rows])
     except BrokerUnavailable:
         depths = None
     yield _gauge("broker_up", "Whether the broker answers", (), [((), int(depths is not None))])

@@ -32,6 +32,7 @@ from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
 from flowctl.services.monitoring.folded_graphs import fold_copies, totals
+from flowctl.services.queues import backlog
 
 T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
@@ -143,7 +144,7 @@ def _depths(
     names = [socket.queue for socket in topology.sockets]
     names += [*(plug.queue for plug in topology.plugs), *more]
     try:
-        found = control.broker.depth(names) if names else {}
+        found = backlog.due_depths(control, names)
     except BrokerUnavailable:
         return None
     return {name: found.get(name, Depth()) for name in names}
@@ -296,15 +297,15 @@ class FlowMeter:
 
     def depth(self, queue: str) -> int | None:
         """Return the messages in a queue; None if that is unknown."""
-        held = self.depths.get(queue) if self.depths else None
-        return held.ready + held.unacked if held else None
+        depth = self.depths.get(queue) if self.depths else None
+        return depth.ready + depth.unacked if depth else None
 
     def _change(self, queue: str) -> float:
         """Return the growth of a queue per second; 0 if unknown."""
         depth = self.depth(queue)
-        at, held = self.before.get(queue, (self.now, 0.0))
+        at, earlier = self.before.get(queue, (self.now, 0.0))
         seconds = (self.now - at).total_seconds()
-        return 0.0 if depth is None else rates.growth_rate(held, depth, seconds)
+        return 0.0 if depth is None else rates.growth_rate(earlier, depth, seconds)
 
     def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
         name = processor.name

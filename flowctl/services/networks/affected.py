@@ -15,14 +15,14 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import renames
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents
+from flowctl.services.queues import backlog
 from flowctl.text.formatting import plural
 
 
 def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
     names = abandoned_queues(_with_copies(control, changes), target)
-    return queue_contents.count_left_by_removal(control, names) if names else {}
+    return backlog.count_left_by_removal(control, names) if names else {}
 
 
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
@@ -45,7 +45,7 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
         name = _present_queue(changes, f"{changes.network}.{change.name}")
         plugs = control.store.flows.plugs(changes.network)
         own = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
-        if count := sum(depth.ready for depth in queue_contents.due_depths(control, own).values()):
+        if count := sum(depth.ready for depth in backlog.due_depths(control, own).values()):
             yield (
                 f"{change.name} gets another priority while it has {plural(count, 'queued message')};"
                 " later messages of the same priority may run before them, also under a limit"
@@ -161,6 +161,6 @@ def _count_waiting(control: Control, network: str) -> dict[str, int]:
             owners[plug.queue] = plug.spec.target.partition(".")[0]
     found = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
-        for queue, depth in queue_contents.depths(control, owners).items():
+        for queue, depth in backlog.depths(control, owners).items():
             found[owners[queue]] += depth.waiting + depth.delayed
     return found

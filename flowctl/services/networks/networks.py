@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import Network, Topology
 from flowctl.recipe.changes.diff import diff, differences
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.queues import orphaned_queues, queue_contents, queues
+from flowctl.services.queues import backlog, orphaned_queues, queues
 from flowctl.text.formatting import plural
 
 
@@ -72,7 +72,7 @@ def delete(
         queues.throw_all(control, names)
     elif not force:
         refuse_while_waiting(
-            queue_contents.count_left_by_removal(control, names),
+            backlog.count_left_by_removal(control, names),
             name,
             "add --purge to drop them, or --force to leave them in their queues",
         )

@@ -10,7 +10,7 @@ from collections.abc import Container, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.broker.base import Depth, QueueSpec
-from flowctl.errors import Unavailable
+from flowctl.errors import PublishFailed, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
@@ -19,7 +19,7 @@ from flowctl.model.networks.naming import parked_queue
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged: workers hold longer calls by a claim."""
@@ -43,7 +43,7 @@ def follow(control: Control, *, is_complete: bool = False) -> int:
         present[name] = QueueSpec(name=name)
     former = {old: new for old, new in history.former(present).items() if is_followed(new[1])}
     moved = 0
-    for old, depth in queue_contents.depths(control, former).items():
+    for old, depth in backlog.depths(control, former).items():
         name, at = former[old]
         moved += _move(control, old, present[name], depth, is_grace_over=now - at > GRACE_PERIOD)
     direct = {socket.queue for socket in sockets}
@@ -137,7 +137,12 @@ def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_
     reach("plug.renamed")
     if depth.ready or depth.delayed or depth.held:
         queues.declare(control, [new])
-        return queue_contents.move(control, old, new.name)
+        try:
+            return backlog.move(control, old, new.name)
+        except PublishFailed as error:
+            if not error.is_full:
+                raise
+            return 1  # some may have moved, and the scheduler continues while any do
     if not depth.unacked and is_grace_over:
         control.broker.delete(old)
     return 0

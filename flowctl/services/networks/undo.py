@@ -31,7 +31,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
-from flowctl.services.queues import queue_contents, queues, trash
+from flowctl.services.queues import backlog, queues, trash
 from flowctl.text.formatting import plural
 
 _RECENT = 500
@@ -228,7 +228,7 @@ def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
         )
     queues.ensure(control, [shift.source])
     moved = [id_ for id_ in shift.ids if id_ in found]
-    return queue_contents.move(control, shift.target, shift.source, ids=moved) if moved else 0
+    return backlog.move(control, shift.target, shift.source, ids=moved) if moved else 0
 
 
 def _agent(control: Control, entry: Entry, *, again: bool) -> None:
@@ -309,7 +309,7 @@ def _refuse_invalid(
     gone = affected.abandoned_queues(planned.changes, planned.spec)
     if gone and not force:
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
-        waiting = queue_contents.count_left_by_removal(control, gone)
+        waiting = backlog.count_left_by_removal(control, gone)
         refuse_while_waiting(waiting, entry.network, remedy)
 
 

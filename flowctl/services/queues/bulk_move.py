@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents
+from flowctl.services.queues import backlog
 
 SLICE = 10_000
 """Messages in a batch."""
@@ -30,14 +30,14 @@ def move_all(
         NotFound: one of the queues does not exist.
         PublishFailed: the target is full; the messages that fit were moved.
     """
-    moved = some = queue_contents.move(control, source, target, limit=SLICE)
+    moved = some = backlog.move(control, source, target, limit=SLICE)
     if some < SLICE:
         return moved
-    depth = queue_contents.depths(control, [source]).get(source)
+    depth = backlog.depths(control, [source]).get(source)
     left = depth.total - depth.unacked if depth else 0
     total = moved + left
     while left > 0 and some:
         progress(moved, total)
-        some = queue_contents.move(control, source, target, limit=min(SLICE, left))
+        some = backlog.move(control, source, target, limit=min(SLICE, left))
         moved, left = moved + some, left - some
     return moved

@@ -13,7 +13,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.networks.naming import dead_queue, is_trash, parked_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents
+from flowctl.services.queues import backlog
 
 LEFT = "left"
 """The role of such a queue, and the action of the event that records it."""
@@ -76,7 +76,7 @@ def remember(control: Control, before: datetime, network: str = "") -> None:
         for row in _of(event):
             latest[row.name] = max(event.at, latest.get(row.name, event.at))
     old = [name for name, at in latest.items() if at < before]
-    depths = queue_contents.depths(control, old) if old else {}
+    depths = backlog.depths(control, old) if old else {}
     record(control, [name for name, depth in depths.items() if depth.total])
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import structs
 
-from flowctl.broker.base import Depth
+from flowctl.broker.base import Depth, QueuePosition
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
@@ -36,6 +36,10 @@ class Place(ABC):
     @abstractmethod
     def pages(self, queue: str) -> Iterator[list[Message]]:
         """Yield all messages in batches, in their order."""
+
+    @abstractmethod
+    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+        """Return the message of a call if it waits here for one of these queues."""
 
     @abstractmethod
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
@@ -74,6 +78,10 @@ class BrokerMessages(Place):
     def pages(self, queue: str) -> Iterator[list[Message]]:
         """Yield ready messages."""
         return self._control.broker.browse(queue)
+
+    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+        """Search the queues."""
+        return self._control.broker.locate(call_id, queues)
 
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
         """Move ready messages."""
@@ -121,6 +129,14 @@ class DelayedMessages(Place):
         """Yield messages with `delayed_until`."""
         return self._control.store.timers.pages(queue, PAGE)
 
+    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+        """Return a message with `delayed_until`."""
+        timer = self._control.store.timers.find(call_id)
+        if timer is None or timer.queue not in queues:
+            return None
+        message = structs.replace(timer.message, delayed_until=timer.due_at)
+        return QueuePosition(queue=timer.queue, message=message)
+
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
         """Move timers, which keep their due times."""
         return self._control.store.timers.move(source, target, ids=ids, limit=limit)
@@ -141,6 +157,10 @@ class _ArrivedMessages(Place):
         """Return the IDs of all messages, or of some, oldest first."""
 
     @abstractmethod
+    def _queue_of(self, call_id: str) -> str:
+        """Return the queue of a message that may be here; empty if it is not."""
+
+    @abstractmethod
     def _load(self, ids: Sequence[str]) -> list[Message]:
         """Return messages as listings show them."""
 
@@ -156,6 +176,12 @@ class _ArrivedMessages(Place):
     def pages(self, queue: str) -> Iterator[list[Message]]:
         """Yield messages, oldest first."""
         return filter(None, map(self._load, batches(self._ids(queue))))
+
+    def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
+        """Return a message, which is ahead of those at the broker."""
+        queue = self._queue_of(call_id)
+        found = self._load([call_id]) if queue in queues else []
+        return QueuePosition(queue=queue, message=found[0], ahead=0) if found else None
 
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
         """Publish messages; if the target refuses a batch, the scheduler sends it later."""
@@ -180,7 +206,7 @@ class _ArrivedMessages(Place):
         return [call_id for call_id in self._ids(queue) if call_id in named][: limit or None]
 
 
-class HeldMessages(_ArrivedMessages):
+class HeldCalls(_ArrivedMessages):
     """Calls that wait for their partition, their turn or a decision."""
 
     def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
@@ -190,6 +216,9 @@ class HeldMessages(_ArrivedMessages):
 
     def _ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
         return self._control.store.traffic.waits.held_ids(queue, limit, offset)
+
+    def _queue_of(self, call_id: str) -> str:
+        return self._control.store.traffic.waits.queue_of(call_id)
 
     def _load(self, ids: Sequence[str]) -> list[Message]:
         # A call may be held with two attempts.
@@ -219,6 +248,11 @@ class LeftValues(_ArrivedMessages):
     def _ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
         return self._control.store.traffic.left_values.ids(queue, limit, offset)
 
+    def _queue_of(self, call_id: str) -> str:
+        traffic = self._control.store.traffic
+        sockets = [socket for _, socket, _ in traffic.waits.joins_of([call_id])]
+        return next(iter(traffic.left_values.counts(sockets)), "")
+
     def _load(self, ids: Sequence[str]) -> list[Message]:
         messages = self._control.store.traffic.left_values.messages(ids)
         return [structs.replace(item, reason="it waited in a join") for item in messages]
@@ -227,7 +261,7 @@ class LeftValues(_ArrivedMessages):
         return self._control.store.traffic.left_values.take_out(ids, target)
 
 
-IN_ORDER: tuple[type[Place], ...] = (LeftValues, HeldMessages, BrokerMessages, DelayedMessages)
+IN_ORDER: tuple[type[Place], ...] = (LeftValues, HeldCalls, BrokerMessages, DelayedMessages)
 """All places, in the order in which their messages run."""
 
 

@@ -31,7 +31,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import orphaned_queues, queue_contents, trash
+from flowctl.services.queues import backlog, orphaned_queues, trash
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.orphaned_queues import LEFT
@@ -97,7 +97,7 @@ def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
     chosen = scope(control, network)
     rows = rows_of(control, chosen)
     rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
-    depths = queue_contents.depths(control, [row.name for row in rows])
+    depths = backlog.depths(control, [row.name for row in rows])
     filled = [_with_depth(row, depths.get(row.name, Depth())) for row in rows]
     shown = [row for row in filled if row.role != LEFT or row.held]
     return sorted(shown, key=lambda row: row.name)
@@ -138,7 +138,7 @@ def count_waiting(
     """Return the number of messages of each queue that is not empty."""
     totals = (
         (name, depth.total - (0 if with_delayed else depth.delayed))
-        for name, depth in sorted(queue_contents.depths(control, names).items())
+        for name, depth in sorted(backlog.depths(control, names).items())
     )
     return {name: total for name, total in totals if total}
 
@@ -163,7 +163,7 @@ def find(control: Control, word: str, *, dead: bool = False) -> str:
         for row in rows
         if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
     ]
-    if not (exact or owned) and "." in name and queue_contents.depths(control, [name]):
+    if not (exact or owned) and "." in name and backlog.depths(control, [name]):
         return name  # the queue still exists after the removal of its socket or plug
     return _only(exact or owned, word, [row.name for row in rows])
 
@@ -189,7 +189,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
     """
     control.may_read_messages(network_of(queue))
     try:
-        return queue_contents.peek(control, queue, limit=limit, offset=offset)
+        return backlog.peek(control, queue, limit=limit, offset=offset)
     except NotFound:
         return []
 
@@ -198,7 +198,7 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     """Yield all messages of a queue in batches, oldest first, without removing them."""
     control.may_read_messages(network_of(queue))
     with suppress(NotFound):
-        yield from queue_contents.browse(control, queue)
+        yield from backlog.browse(control, queue)
 
 
 def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
@@ -235,7 +235,7 @@ def purge(
     if not for_good:
         return trash.throw(control, queue, command, progress=progress)
     number = _note(control, "purge", f"{command} --for-good", [queue], "")
-    count = queue_contents.delete(control, queue)
+    count = backlog.delete(control, queue)
     return _record_deletion(control, number, count)
 
 
@@ -250,7 +250,7 @@ def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool =
     if not for_good:
         return trash.throw(control, queue, command, named)
     number = _note(control, "remove", f"{command} --for-good", [queue], "")
-    count = queue_contents.delete(control, queue, named)
+    count = backlog.delete(control, queue, named)
     return _record_deletion(control, number, count)
 
 
@@ -313,14 +313,14 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
         return count
     shift = Shift(source=source, target=target, ids=tuple(known))
     number = change_log.begin(control, "move", command, shift) if control.author else 0
-    count = queue_contents.move(control, source, target, ids=known)
+    count = backlog.move(control, source, target, ids=known)
     control.store.journal.record_result(number, f"{plural(count, 'message')} moved to {target}")
     return count
 
 
 def _few(control: Control, queue: str, limit: int) -> list[str]:
     """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
-    depth = queue_contents.depths(control, [queue]).get(queue, Depth())
+    depth = backlog.depths(control, [queue]).get(queue, Depth())
     count = depth.total - depth.unacked
     if control.author is None or min(count, limit or count) > MOST_KNOWN:
         return []
@@ -334,7 +334,7 @@ def _move(control: Control, source: str, target: str, named: list[str] | None, l
         return send_again(control, source, target, [letter.id for letter in letters])
     if named is None and not limit:
         return move_all(control, source, target)
-    return queue_contents.move(control, source, target, ids=named, limit=limit)
+    return backlog.move(control, source, target, ids=named, limit=limit)
 
 
 def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> dict[str, int]:
@@ -376,11 +376,11 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
         else:  # first: an outcome of a call recorded as failed would be ignored
             traffic.retries.reopen(ids)
         try:
-            count += queue_contents.move(control, dead, target, ids=left) if left else 0
+            count += backlog.move(control, dead, target, ids=left) if left else 0
         except PublishFailed as error:
             if not error.is_full:
                 raise
-            queue_contents.move_when_room(control, dead, target, left)
+            backlog.move_when_room(control, dead, target, left)
             return len(ids)
         if count >= len(ids) or not left:
             break
@@ -435,7 +435,7 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
         return 0
     control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
-    return queue_contents.delete_queues(control, names)
+    return backlog.delete_queues(control, names)
 
 
 def throw_all(control: Control, names: Iterable[str]) -> None:

@@ -15,8 +15,8 @@ from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
-from flowctl.services.queues import queue_contents
-from flowctl.services.queues.queue_contents import FULL_PAUSE
+from flowctl.services.queues import backlog
+from flowctl.services.queues.backlog import FULL_PAUSE
 
 BATCH = 500
 """Timers that fire in one transaction."""
@@ -102,6 +102,6 @@ class CancelledTimers:
             if store.worker_reports.unconfirmed_workers(position):
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)
-            count += queue_contents.release_held(self._control, store.traffic.waits.cancelled(keys))
+            count += backlog.release_held(self._control, store.traffic.waits.cancelled(keys))
         self._position, self._revision = position, revision
         return count

@@ -21,7 +21,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.services.queues import queue_contents
+from flowctl.services.queues import backlog
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.text.formatting import plural
 
@@ -45,10 +45,10 @@ def throw(
     if ids is None:
         count = move_all(control, queue, target, progress)
     else:
-        count = queue_contents.move(control, queue, target, ids=ids)
+        count = backlog.move(control, queue, target, ids=ids)
     reach("trash.moved")
     if count:
-        queue_contents.end_trashed(control, target)
+        backlog.end_trashed(control, target)
     else:
         _forget(control, target)
     summary = f"{plural(count, 'message')} moved to the trash"
@@ -81,7 +81,7 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
 
 
 def _forget(control: Control, queue: str) -> None:
-    if queue_contents.depths(control, [queue]).get(queue, Depth()).delayed:
+    if backlog.depths(control, [queue]).get(queue, Depth()).delayed:
         return
     if control.broker.delete(queue, if_empty=True) or not control.broker.depth([queue]):
         control.store.journal.forget_trash([queue])
@@ -90,7 +90,7 @@ def _forget(control: Control, queue: str) -> None:
 def list_trash(control: Control, network: str = "") -> list[QueueRow]:
     """Return the queues of purged messages, oldest first, with what they hold."""
     found = _trash_of(control, scope(control, network))
-    depths = queue_contents.depths(control, [trash.queue for trash in found])
+    depths = backlog.depths(control, [trash.queue for trash in found])
     return [
         QueueRow(
             trash.queue,
@@ -132,7 +132,7 @@ def _delete(control: Control, found: Sequence[Trash]) -> int:
     if not names:
         return 0
     try:
-        queue_contents.delete_queues(control, names)
+        backlog.delete_queues(control, names)
     except BrokerUnavailable:
         return 0  # those that are gone are forgotten the next time
     control.store.journal.forget_trash(names)

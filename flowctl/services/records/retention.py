@@ -21,7 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import orphaned_queues, trash
+from flowctl.services.queues import backlog, orphaned_queues, trash
 from flowctl.services.records import call_changes
 from flowctl.services.values import collection
 from flowctl.text.formatting import duration
@@ -194,7 +194,7 @@ def _retriable_sockets(control: Control, before: datetime, network: str) -> set[
     handled = sockets & {(plug.network, plug.spec.source) for plug in plugs}
     if dead := {dead_queue(".".join(place)): place for place in handled}:
         with suppress(BrokerUnavailable, Denied):
-            depths = control.broker.depth(dead)
+            depths = backlog.due_depths(control, dead)
             sockets -= handled - {dead[queue] for queue, depth in depths.items() if depth.total}
     return {f"{call.network}.{call.socket}" for call in calls if places[call.id] in sockets}
 

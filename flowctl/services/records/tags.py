@@ -27,6 +27,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.portable.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.queues import backlog
 
 MOST_SHOWN = 50
 """Tags of a run that are read; a scatter may add one for each value."""
@@ -129,10 +130,10 @@ def _queued_keys(control: Control, key: str, network: str) -> Iterator[Match]:
         for call in control.store.tags.keyed_calls(key)
         if call.queue and network in ("", call.queue.partition(".")[0])
     ]
-    depths = control.broker.depth({call.queue for call in calls})
+    depths = backlog.due_depths(control, {call.queue for call in calls})
     for call_id, queue in calls:
         is_filled = queue in depths and depths[queue].total
-        if is_filled and (place := control.broker.locate(call_id, [queue])):
+        if is_filled and (place := backlog.locate(control, call_id, [queue])):
             home, _, socket = queue.partition(".")
             sent_at = place.message.sent_at or control.clock.now()
             yield Match(place.message.run_id, home, socket, sent_at, key)

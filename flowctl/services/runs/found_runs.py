@@ -19,6 +19,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
 from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import backlog
 from flowctl.services.records import tags
 from flowctl.text.formatting import clock_time
 
@@ -136,14 +137,14 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
     present, found = renamed_queues.present_sockets(control, failed), set[str]()
     queues = {call.id: dead_queue(".".join(present[call.id])) for call in failed}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-        for queue, depth in control.broker.depth(set(queues.values())).items():
+        for queue, depth in backlog.due_depths(control, set(queues.values())).items():
             own = [call for call in failed if queues[call.id] == queue and depth.ready]
             letters = {call.id for call in own if not call.outputs}
             if own and depth.ready <= _SHORT_QUEUE:
                 with suppress(Denied):
                     control.may_read_messages(queue.partition(".")[0])
                     letters = {
-                        letter.id for letter in control.broker.peek(queue, limit=_SHORT_QUEUE)
+                        letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }
             found |= letters
     return found
@@ -200,7 +201,7 @@ def _why_unknown(control: Control, match: Match, queue: str) -> str:
         return "its socket was removed"
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
         with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-            depth = control.broker.depth([queue]).get(queue)
+            depth = backlog.due_depths(control, [queue]).get(queue)
             if not (depth and depth.total):
                 return "not on record, and its queue is empty: a worker has just taken it, or its send failed"
     return ""

@@ -13,7 +13,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
-from flowctl.services.queues import unrun_calls
+from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
 
@@ -46,7 +46,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     for queue, pairs in letters.items():
         unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
         for call, _ in pairs:
-            control.broker.remove(dead_queue(queue), call.id)
+            backlog.forget_letter(control, dead_queue(queue), call.id)
     kept = _cancel_awaited(control, calls)
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):

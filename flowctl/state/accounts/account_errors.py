@@ -7,7 +7,8 @@ from typing import Any
 
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.access import RIGHTS, Right, Role
-from flowctl.state.accounts.account_rules import RULES, Rule
+from flowctl.state.accounts.account_conditions import Rule
+from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden
 
 _TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')

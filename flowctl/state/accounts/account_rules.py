@@ -7,85 +7,31 @@ its role; one that is not limited to networks also has each right "everywhere". 
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
+from flowctl.state.accounts.account_conditions import (
+    ENDS_CALLS,
+    NETWORKS,
+    NO_PERSON,
+    RUNS_CALLS,
+    Rule,
+    begins,
+    if_limited,
+    in_networks,
+    mentions_none,
+    refers,
+)
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
 from flowctl.state.accounts.account_names import IS_OWN_CALL, IS_OWN_RECORD
-
-NETWORKS = "((SELECT flowctl_networks())::text[])"
-"""The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
-_NO_PERSON = "NOT (SELECT flowctl_is_person())"
-"""Whether the account is that of an agent or scheduler, or the role has no account."""
-
-_RUNS_CALLS = f"{_NO_PERSON} AND (SELECT flowctl_may('agent') OR NOT flowctl_may('scheduler'))"
-_ENDS_CALLS = (
-    f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
-)
-"""Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
-
-
-def _if_limited(condition: str) -> str:
-    """Return a condition that applies only to accounts limited to networks."""
-    return f"{NETWORKS} IS NULL OR {condition}"
-
-
-def _in_networks(column: str) -> str:
-    return _if_limited(f"{column} = ANY ({NETWORKS})")
-
-
-def _begins(column: str) -> str:
-    """Return the condition that a full name such as `shop.price.total` is in these networks."""
-    return _if_limited(f"split_part({column}, '.', 1) = ANY ({NETWORKS})")
-
-
-def _refers(column: str, table: str, key: str) -> str:
-    """Return the condition that the account sees the row of another table that this one belongs to."""
-    return _if_limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
-
-
-def _mentions_none(texts: str) -> str:
-    """Return the condition that no text of a query names a socket of another network.
-
-    Such a socket is `network/processor.socket`.
-    """
-    return _if_limited(
-        f"NOT EXISTS (SELECT 1 FROM {texts} AS found (text),"
-        r" regexp_matches(found.text, '([\w-]+)/[\w-]+\.[\w-]', 'g') AS named"
-        f" WHERE named[1] <> ALL ({NETWORKS}))"
-    )
-
-
-class Rule(NamedTuple):
-    """The access to one table."""
-
-    rows: str
-    """The SQL condition for the rows that an account can read and write; empty for all."""
-    writes: dict[str, str]
-    """Privileges by right, as in GRANT."""
-    reads: str = "read"
-    """The right that reading requires; empty if every account may read."""
-    payloads: tuple[str, ...] = ()
-    """Columns that accounts without access to payloads cannot read."""
-    checks: str = ""
-    """A further condition for rows that are written: workers call what these rows name."""
-    limits: dict[str, str] = {}
-    """Further SQL conditions by statement: for the new row of an INSERT, else for the present row."""
-    updated: str = ""
-    """The condition for the new row of an UPDATE; if empty, that for its present row."""
-    author: str = ""
-    """The column for which the server enters the account that writes a row."""
-
 
 _EVENTS = f"""CASE
     WHEN kind = '{BATCH}' THEN note LIKE '["","",%'
     WHEN kind = 'call' THEN action NOT IN ('{STARTED}', '{ORPHANED}')
     WHEN action = 'renaming' THEN flowctl_may('develop')
-        AND (kind <> 'queue' OR ({_begins("object")}) AND ({_begins("note")}))
-    ELSE kind <> 'queue' OR {_begins("object")}
+        AND (kind <> 'queue' OR ({begins("object")}) AND ({begins("note")}))
+    ELSE kind <> 'queue' OR {begins("object")}
 END"""
 """Events by people. Workers count the starts of a call, and the scheduler moves the messages of renamed
 queues, so people report neither the calls of workers nor new names in other networks."""
@@ -108,7 +54,7 @@ _IS_HELD = (
     "EXISTS (SELECT 1 FROM held_call WHERE held_call.call_id = decision.call_id"
     " AND reason <> 'ended' AND reason = 'approval')"
 )
-_KEEPS_VALUES = f"{_NO_PERSON} OR flowctl_may('administer')"
+_KEEPS_VALUES = f"{NO_PERSON} OR flowctl_may('administer')"
 _COUNTS = "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api') OR flowctl_may('administer')"
 _STAMP = "receipt, updated_at"
 
@@ -130,10 +76,10 @@ RULES: dict[str, Rule] = {
     ),
     # Whoever adds a key can decrypt the values that others set later, in all networks.
     "secret_key": Rule("", {"administer everywhere": "INSERT, DELETE"}),
-    "secret": Rule(_in_networks("network"), {"develop": _ALL}, author="updated_by"),
+    "secret": Rule(in_networks("network"), {"develop": _ALL}, author="updated_by"),
     # A project contains more than the functions that every reader sees. The scheduler copies and deletes it.
     "project_blob": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {
             "develop": "INSERT, UPDATE (network), DELETE",
             "agent": "SELECT",
@@ -144,7 +90,7 @@ RULES: dict[str, Rule] = {
     # Others insert this code into their networks.
     "library": Rule("", {"develop everywhere": "INSERT, DELETE"}, author="created_by"),
     "object_lock": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {
             "operate": "INSERT, DELETE",
             "develop": "UPDATE (name)",
@@ -154,17 +100,17 @@ RULES: dict[str, Rule] = {
         author="locked_by",
     ),
     "network": Rule(
-        _in_networks("name"),
+        in_networks("name"),
         {
             "operate": f"UPDATE (revision, {_STAMP})",
             "scheduler": f"UPDATE (revision, {_STAMP})",
             "develop": _ALL,
         },
     ),
-    "agent_spec": Rule(_in_networks("network"), {"develop": _ALL}),
+    "agent_spec": Rule(in_networks("network"), {"develop": _ALL}),
     # A trigger limits what `operate` and the daemons change in `spec`, and what agents delete.
     "processor": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {
             "operate": f"UPDATE (spec, restarts, requested_status, closed, {_STAMP})",
             "develop": _ALL,
@@ -172,37 +118,37 @@ RULES: dict[str, Rule] = {
             "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, generation,"
             f" network_version, rollout, stable, {_STAMP}), DELETE",
         },
-        checks=_mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
+        checks=mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
     ),
     "rollout": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {"develop": _ALL, "scheduler": "UPDATE (state, reason, serving_at, ended_at, evidence)"},
         limits={"UPDATE": "ended_at IS NULL"},
         updated="TRUE",
         author="who",
     ),
     "task": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {"develop": _ALL, "agent": "INSERT, DELETE"},
         limits=dict.fromkeys(("INSERT", "DELETE"), HAS_FUNCTIONS),
     ),
-    "socket": Rule(_in_networks("network"), {"develop": _ALL}, checks=_begins("queue")),
+    "socket": Rule(in_networks("network"), {"develop": _ALL}, checks=begins("queue")),
     # Whoever has a name now also reads who left it. Messages follow a new name, so both must be the writer's.
     "name_change": Rule(
-        _if_limited(f"ARRAY[network, split_part(old, '.', 1)]::text[] && {NETWORKS}"),
+        if_limited(f"ARRAY[network, split_part(old, '.', 1)]::text[] && {NETWORKS}"),
         {"develop": "INSERT, UPDATE (network)"},
-        checks=_in_networks("network"),
-        limits={"INSERT": f"({_begins('old')}) AND (new = '' OR {_begins('new')})"},
+        checks=in_networks("network"),
+        limits={"INSERT": f"({begins('old')}) AND (new = '' OR {begins('new')})"},
     ),
     "socket_identity": Rule(
-        _in_networks("network"), {"develop": "INSERT, UPDATE (network)"}, reads="develop"
+        in_networks("network"), {"develop": "INSERT, UPDATE (network)"}, reads="develop"
     ),
-    "reused_key": Rule(_in_networks("network"), dict.fromkeys(("send", "agent"), _ALL)),
+    "reused_key": Rule(in_networks("network"), dict.fromkeys(("send", "agent"), _ALL)),
     "plug": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {"develop": _ALL},
-        checks=f"({_begins('queue')}) AND ("
-        + _mentions_none("(VALUES (spec::jsonb ->> 'source'), (spec::jsonb ->> 'target'))")
+        checks=f"({begins('queue')}) AND ("
+        + mentions_none("(VALUES (spec::jsonb ->> 'source'), (spec::jsonb ->> 'target'))")
         + ")",
     ),
     # Hosts serve all networks, so an account limited to some of them does not stop one.
@@ -224,7 +170,7 @@ RULES: dict[str, Rule] = {
         },
     ),
     "deployment": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {
             "operate": f"UPDATE (requested_status, {_STAMP})",
             "operate everywhere": "DELETE",
@@ -235,7 +181,7 @@ RULES: dict[str, Rule] = {
         limits=dict.fromkeys(("UPDATE", "DELETE"), OF_HOST),
     ),
     "worker": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         {
             "operate": "UPDATE (doomed)",
             "develop": "UPDATE (processor)",
@@ -245,7 +191,7 @@ RULES: dict[str, Rule] = {
         limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), OF_HOST),
     ),
     "call": Rule(
-        _if_limited(IS_OWN_RECORD),
+        if_limited(IS_OWN_RECORD),
         {
             "send": "INSERT, UPDATE",
             "operate": "DELETE",
@@ -258,7 +204,7 @@ RULES: dict[str, Rule] = {
         # People record only omitted values, and canvases, which have the name of a pattern instead of a socket.
         limits={
             "INSERT": f"({OF_HOST}) AND"
-            f" ({_RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {_ENDS_CALLS}"
+            f" ({RUNS_CALLS} OR worker = '' AND agent = '' AND (position('.' IN socket) = 0 OR {ENDS_CALLS}"
             f" OR status = 'cancelled' AND started_at IS NULL AND starts_with(error, '{OMITTED}:')))",
             # A host continues the calls of others, but does not change their outcome.
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
@@ -267,7 +213,7 @@ RULES: dict[str, Rule] = {
         " OR status = 'superseded' AND right(socket, 9) = '.complete'",  # a canvas continues
     ),
     "result": Rule(
-        _refers("result.call_id", "call", "id"),
+        refers("result.call_id", "call", "id"),
         {
             "send": "INSERT",
             "operate": "DELETE",
@@ -279,12 +225,12 @@ RULES: dict[str, Rule] = {
         payloads=("body",),
         # A canvas may end when it is sent, or with a step that expired.
         limits={
-            "INSERT": f"{_RUNS_CALLS} OR EXISTS (SELECT 1 FROM call WHERE id = call_id AND (worker = ''"
-            f" AND call.xmin = pg_current_xact_id()::xid OR status = 'waiting' AND {_ENDS_CALLS}))"
+            "INSERT": f"{RUNS_CALLS} OR EXISTS (SELECT 1 FROM call WHERE id = call_id AND (worker = ''"
+            f" AND call.xmin = pg_current_xact_id()::xid OR status = 'waiting' AND {ENDS_CALLS}))"
         },
     ),
     "stream_value": Rule(
-        _refers("stream_value.call_id", "call", "id"),
+        refers("stream_value.call_id", "call", "id"),
         {
             **dict.fromkeys(("operate", "develop", "administer", "scheduler"), "DELETE"),
             "agent": "INSERT, DELETE",
@@ -293,14 +239,14 @@ RULES: dict[str, Rule] = {
     ),
     # Applications store groups, the sizes of chords and states, as their tasks do.
     "task_entry": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
         | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network), DELETE"},
         payloads=("body",),
     ),
     # Without access to payloads, a conflict with an existing row would reveal a value from an input.
     "run_tag": Rule(
-        _in_networks("network"),
+        in_networks("network"),
         dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
         | {"send": "INSERT, DELETE", "agent": "INSERT", "develop": "UPDATE (network), DELETE"},
         payloads=("input_value",),
@@ -312,7 +258,7 @@ RULES: dict[str, Rule] = {
         },
     ),
     "outbox": Rule(
-        _begins("queue"),
+        begins("queue"),
         {
             "send": "INSERT, DELETE",
             "develop": "DELETE",
@@ -323,7 +269,7 @@ RULES: dict[str, Rule] = {
     ),
     # People only add timers: the scheduler moves and deletes them on request, as the messages of queues.
     "timer": Rule(
-        _begins("queue"),
+        begins("queue"),
         {
             "read": "SELECT (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas)",
             "send": "INSERT",
@@ -336,13 +282,13 @@ RULES: dict[str, Rule] = {
     ),
     # The first sender of a priority or an expiry adds a row.
     "queue_trait": Rule(
-        _begins("queue"),
+        begins("queue"),
         {"send": "INSERT", "operate": "INSERT", "develop": "INSERT, DELETE", "agent": "INSERT"}
         | {"scheduler": "INSERT, DELETE"},
     ),
     # People end held calls and decide about them; only workers add some, or let them run.
     "held_call": Rule(
-        _begins("socket"),
+        begins("socket"),
         {
             "send": f"{_END_HELD}, DELETE",
             "operate": f"{_END_HELD}, DELETE",
@@ -351,41 +297,41 @@ RULES: dict[str, Rule] = {
             "scheduler": _ALL,
         },
         payloads=("message", "partition", "limit_partition", "fair_partition"),
-        checks=_begins("queue"),
+        checks=begins("queue"),
         limits={"UPDATE": "TRUE"},
-        updated=f"{_NO_PERSON} OR reason = 'ended' OR flowctl_may('develop')",
+        updated=f"{NO_PERSON} OR reason = 'ended' OR flowctl_may('develop')",
     ),
     # The scheduler decides at a timeout. People decide only about calls that are held, and change no decision.
     "decision": Rule(
-        _if_limited(f"{_IS_HELD} OR EXISTS (SELECT 1 FROM call WHERE id = decision.call_id)"),
+        if_limited(f"{_IS_HELD} OR EXISTS (SELECT 1 FROM call WHERE id = decision.call_id)"),
         {
             "approve": "INSERT",
             "agent": "DELETE",
             "scheduler": "INSERT, UPDATE (is_released), DELETE",
         },
-        limits={"INSERT": f"{_NO_PERSON} OR is_released = 0 AND {_IS_HELD}"},
+        limits={"INSERT": f"{NO_PERSON} OR is_released = 0 AND {_IS_HELD}"},
         author="who",
     ),
     # Workers lease and claim calls; others only end claims.
     "call_owner": Rule(
-        _if_limited(
-            f"CASE queue WHEN '' THEN worker = '' OR {_OF_WORKER} ELSE {_begins('queue')} END"
+        if_limited(
+            f"CASE queue WHEN '' THEN worker = '' OR {_OF_WORKER} ELSE {begins('queue')} END"
         ),
         {"send": _END_CLAIM, "develop": _END_CLAIM, "agent": _ALL, "scheduler": _END_CLAIM},
         payloads=("message",),
         # Otherwise the message of a running call would be lost with its worker.
-        limits={"UPDATE": f"{_NO_PERSON} OR flowctl_may('develop')"},
+        limits={"UPDATE": f"{NO_PERSON} OR flowctl_may('develop')"},
         updated="queue = '' OR (SELECT flowctl_may('agent'))",
     ),
     # Only IDs, also of calls that no record assigns to a network. Those that begin with the name of a
     # network and a colon apply to its messages only; all others to the messages of all networks.
     "dropped": Rule(
-        _if_limited(f"position(':' IN id) = 0 OR split_part(id, ':', 1) = ANY ({NETWORKS})"),
+        if_limited(f"position(':' IN id) = 0 OR split_part(id, ':', 1) = ANY ({NETWORKS})"),
         {"send": "INSERT", "administer": "DELETE", "scheduler": "DELETE"},
-        limits={"INSERT": _if_limited(f"split_part(id, ':', 1) = ANY ({NETWORKS})")},
+        limits={"INSERT": if_limited(f"split_part(id, ':', 1) = ANY ({NETWORKS})")},
     ),
     "slot": Rule(
-        _begins("socket"),
+        begins("socket"),
         {
             "send": "DELETE",
             "operate": "DELETE",
@@ -398,7 +344,7 @@ RULES: dict[str, Rule] = {
         payloads=("message", "field"),
     ),
     "gathering": Rule(
-        _begins("socket"),
+        begins("socket"),
         {
             "send": "DELETE",
             "develop": "UPDATE (socket), DELETE",
@@ -408,7 +354,7 @@ RULES: dict[str, Rule] = {
         },
     ),
     "firing": Rule(
-        _begins("socket"),
+        begins("socket"),
         {
             "send": "DELETE",
             "operate": "DELETE",
@@ -421,25 +367,25 @@ RULES: dict[str, Rule] = {
         payloads=("message",),
     ),
     "canvas": Rule(
-        _if_limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
+        if_limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
         _CANVAS,
-        checks=_if_limited(
+        checks=if_limited(
             f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
         )
         + ") AND ("
-        + _mentions_none(
+        + mentions_none(
             "(SELECT step #>> '{}' FROM jsonb_path_query(canvas::jsonb, 'lax $.program.**.socket') AS step)"
         ),
         payloads=("canvas",),
     ),
-    "canvas_node": Rule(_refers("canvas_node.canvas", "canvas", "id"), _CANVAS),
-    "canvas_slot": Rule(_refers("canvas_slot.canvas", "canvas", "id"), _CANVAS, payloads=("body",)),
+    "canvas_node": Rule(refers("canvas_node.canvas", "canvas", "id"), _CANVAS),
+    "canvas_slot": Rule(refers("canvas_slot.canvas", "canvas", "id"), _CANVAS, payloads=("body",)),
     "canvas_failure": Rule(
-        _refers("canvas_failure.canvas", "canvas", "id"), _CANVAS, payloads=("failure",)
+        refers("canvas_failure.canvas", "canvas", "id"), _CANVAS, payloads=("failure",)
     ),
     # Events without a network are those of hosts and schedulers, and of cancelled runs.
     "event": Rule(
-        _if_limited(f"{IS_OWN_RECORD} OR (network = '' AND kind <> 'network')"),
+        if_limited(f"{IS_OWN_RECORD} OR (network = '' AND kind <> 'network')"),
         {
             "send": "INSERT",
             "operate": "INSERT, DELETE",
@@ -449,17 +395,17 @@ RULES: dict[str, Rule] = {
             "scheduler": "INSERT, DELETE",
         },
         limits={
-            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})"
+            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({NO_PERSON} OR {_EVENTS})"
             f" AND (kind <> '{CHANGE}' OR flowctl_may('scheduler'))",
             "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
         },
     ),
-    "lease": Rule(_if_limited("name = 'leader'"), {"scheduler": _ALL}),
-    "worker_report": Rule(_in_networks("network"), {"agent": _ALL}, checks=_if_limited(_OF_WORKER)),
+    "lease": Rule(if_limited("name = 'leader'"), {"scheduler": _ALL}),
+    "worker_report": Rule(in_networks("network"), {"agent": _ALL}, checks=if_limited(_OF_WORKER)),
     # Only the functions of `account_hosts.py` write it.
     "account_host": Rule(f"{NETWORKS} IS NULL", {}),
     "fire": Rule(
-        _begins("socket"),
+        begins("socket"),
         {
             "operate": "INSERT, UPDATE (call_id, waiting_since, backfill)",
             "develop": "UPDATE (socket), DELETE",
@@ -470,7 +416,7 @@ RULES: dict[str, Rule] = {
         limits={"INSERT": "backfill OR flowctl_may('scheduler')"},
     ),
     "sample": Rule(
-        _if_limited(
+        if_limited(
             "CASE kind"
             f" WHEN 'queue' THEN split_part(object, '.', 1) = ANY ({NETWORKS})"
             f" WHEN 'processor' THEN split_part(object, '/', 1) = ANY ({NETWORKS})"
@@ -481,7 +427,7 @@ RULES: dict[str, Rule] = {
         {"administer": "DELETE", "scheduler": "INSERT, DELETE", "metrics": "SELECT"},
     ),
     "journal": Rule(
-        _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
+        if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
         {
             "send": "INSERT, UPDATE (result, shift, undone_by)",
             "approve": "INSERT",
@@ -499,7 +445,7 @@ RULES: dict[str, Rule] = {
         author="who",
     ),
     "trash": Rule(
-        _begins("origin"),
+        begins("origin"),
         {
             "operate": "INSERT, DELETE",
             "develop": "INSERT, UPDATE (origin), DELETE",
@@ -510,13 +456,13 @@ RULES: dict[str, Rule] = {
     ),
     # A value belongs to the networks whose calls made or received it. People only add values.
     "stored_value": Rule(
-        _if_limited("EXISTS (SELECT 1 FROM network WHERE position(network.id IN networks) > 0)"),
+        if_limited("EXISTS (SELECT 1 FROM network WHERE position(network.id IN networks) > 0)"),
         {"send": _ALL, "agent": _ALL, "scheduler": "UPDATE, DELETE"},
         limits={"UPDATE": f"NOT is_complete OR {_KEEPS_VALUES}", "DELETE": "NOT is_complete"},
         updated="TRUE",
     ),
     "value_chunk": Rule(
-        _refers("value_id", "stored_value", "id"),
+        refers("value_id", "stored_value", "id"),
         {"send": "INSERT, DELETE", "agent": "INSERT, DELETE", "scheduler": "DELETE"},
         payloads=("content",),
         limits=dict.fromkeys(
@@ -530,14 +476,14 @@ RULES: dict[str, Rule] = {
     ),
     "retention": Rule("", {"administer": _ALL, "scheduler": "INSERT, UPDATE"}),
     "alert": Rule(
-        _if_limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
+        if_limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
     ),
     "rulebook": Rule("", {"administer": "INSERT, DELETE"}),
     # Agents answer with the lines of this network, or whether its code was edited; schedulers with messages
     # of queues, which only the account sees that requested them.
     "daemon_request": Rule(
         "("
-        + _in_networks(
+        + in_networks(
             "(body::json ->> CASE kind WHEN 'edited_code' THEN 'code_of' ELSE 'network' END)"
         )
         + ") AND (kind <> 'queue' OR requester = session_user::text OR (SELECT flowctl_may('scheduler')))",
@@ -571,8 +517,8 @@ def _allow_callers(table: str, own: str = "", privileges: str = "SELECT") -> Non
     """Let callers use the rows of their networks that meet a condition; they can use no other tables."""
     rule = RULES[table]
     # Callers are always limited to networks, so daemons do not evaluate this.
-    limited = f"({rule.rows.removeprefix(_if_limited(''))}) AND ({_SOCKETS} IS NULL OR {own})"
-    rows = _if_limited(limited) if own else rule.rows
+    limited = f"({rule.rows.removeprefix(if_limited(''))}) AND ({_SOCKETS} IS NULL OR {own})"
+    rows = if_limited(limited) if own else rule.rows
     RULES[table] = rule._replace(rows=rows, writes=rule.writes | {"caller": privileges})
 
 

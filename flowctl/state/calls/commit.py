@@ -110,7 +110,9 @@ class Recorder(Repository):
 
 def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     """Read records in the present transaction; see `Recorder.known_calls`."""
-    where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_KNOWN), SQL(f"NOT {IS_UNRUN}")]
+    is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
+    is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry
+    where = [CallRow.id.in_(list(ids)), is_known, SQL(f"NOT {IS_UNRUN}")]
     rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
     return {

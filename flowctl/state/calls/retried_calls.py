@@ -43,7 +43,7 @@ class RetriedCalls(Repository):
 
         `sent_at` is the time of new messages with the same key.
         """
-        values = {"sent_at": sent_at} if sent_at else {}
+        values = {"sent_at": sent_at, "attempt": 1} if sent_at else {}
         return sum(self._reopen(some, SQL(IS_UNRUN), **values) for some in chunks(ids))
 
     @reading

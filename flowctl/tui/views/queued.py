@@ -17,7 +17,7 @@ from flowctl.render.calls.messagepage import message_lines
 from flowctl.services.calls import failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.services.queues import queue_contents, queues
+from flowctl.services.queues import backlog, queues
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
@@ -223,7 +223,7 @@ def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
     seen = queues.peek(control, queue, limit=ROWS)
-    held = queue_contents.depths(control, [queue]).get(queue)
+    held = backlog.depths(control, [queue]).get(queue)
     table = in_order(messages(seen, control.clock.now()), _FIRST)
     return Peeked(queue, board(table), max(len(seen), held.total - held.unacked if held else 0))
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 
 from msgspec import structs
 
-from flowctl.broker.base import Depth
+from flowctl.broker.base import Depth, QueuePosition
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import DEAD, is_trash
@@ -92,6 +92,15 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     for place in _places(control):
         with _unless_stored(control, queue):
             yield from place.pages(queue)
+
+
+def locate(control: Control, call_id: str, queues: Iterable[str]) -> QueuePosition | None:
+    """Return where the message of a call waits in these queues; None if it is in none, or a worker has it."""
+    names = list(queues)
+    for place in reversed(_places(control)):  # in the order in which a message moves
+        if position := place.locate(call_id, names):
+            return position
+    return None
 
 
 def move(
@@ -180,6 +189,11 @@ def delete(control: Control, queue: str, ids: Sequence[str] | None = None) -> in
         with _unless_stored(control, queue, has_found=count > 0):
             count += place.delete(queue, ids)
     return count
+
+
+def forget_letter(control: Control, dead: str, call_id: str) -> None:
+    """Delete a dead letter whose call the caller has ended, or has sent again."""
+    control.broker.remove(dead, call_id)
 
 
 def delete_queues(control: Control, queues: Iterable[str]) -> int:
