@@ -227,7 +227,7 @@ class LocalQueue:
     def _admit(self, queue: str, calls: list[ActiveCall]) -> None:
         admission = self._admissions[queue]
         self._active |= {key_of(call.message): call for call in calls}
-        while calls or admission.waiting or admission.held or admission.reading.entries:
+        while calls or admission.waiting or admission.rate_limited or admission.reading.entries:
             self._rate_time += admission.next_start(self._rate_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._rate_time))
 

@@ -7,7 +7,7 @@ import os
 
 from agentd.execution.identity import Identity
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.calls.held_messages import HeldReport
+from flowctl.model.calls.received_messages import ReceivedReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import process_name
 from flowctl.model.cluster.requests import RequestKind
@@ -35,7 +35,7 @@ class BackupReporter:
         if self._control.settings.broker.startswith("embedded:"):
             return
         store, now = self._control.store, self._control.clock.now()
-        found = store.requests.open([RequestKind.HELD_MESSAGES], now)
+        found = store.requests.open([RequestKind.RECEIVED_MESSAGES], now)
         request = found[0].id if found else ""
         self.is_pending = request not in ("", self._answered)
         if not self.is_pending:
@@ -43,20 +43,20 @@ class BackupReporter:
         from flowctl.services.daemon_requests import respond
 
         try:
-            held = self._control.broker.take_held()
+            received = self._control.broker.take_received()
         except BrokerUnavailable as error:
             log.debug("cannot answer the backup yet: %s", error)
             return
-        report = HeldReport(
+        report = ReceivedReport(
             agent=self._identity.agent,
             process=process_name(self._identity.worker, os.getpid()),
             queues=_consumed_queues(assignment),
-            returned=held.returned,
-            is_complete=held.is_complete and self._is_complete,
+            returned=received.returned,
+            is_complete=received.is_complete and self._is_complete,
         )
         self._is_complete = False
-        for start in range(0, len(held.messages), _TOGETHER):
-            store.sent_messages.keep_held(held.messages[start : start + _TOGETHER])
+        for start in range(0, len(received.messages), _TOGETHER):
+            store.sent_messages.keep_received(received.messages[start : start + _TOGETHER])
         if respond(store, request, report):
             self._answered, self._is_complete, self.is_pending = request, True, False
 

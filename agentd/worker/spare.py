@@ -37,5 +37,5 @@ def warm_up(control: Control) -> None:
     with suppress(FlowError), within(DATABASE_TIMEOUT):
         store = control.store
         store.fleet.any_assignment()
-        store.requests.open([RequestKind.HELD_MESSAGES], control.clock.now())
+        store.requests.open([RequestKind.RECEIVED_MESSAGES], control.clock.now())
         store.traffic.cancels.cancelled_after(store.traffic.cancels.last_cancellation())

@@ -201,7 +201,12 @@ class Worker:
 
     def _proceed(self) -> None:
         admission = self._admission
-        if admission.waiting or admission.held or admission.canary or admission.reading.entries:
+        if (
+            admission.waiting
+            or admission.rate_limited
+            or admission.canary
+            or admission.reading.entries
+        ):
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
@@ -214,7 +219,7 @@ class Worker:
         if self._has_timeouts:
             self._timeout_at = self._executors.timeout_due(self._timeout())
             times.append(self._timeout_at)
-        if (self._admission.waiting or self._admission.held or self._admission.canary) and (
+        if (self._admission.waiting or self._admission.rate_limited or self._admission.canary) and (
             wait := self._admission.next_start(now := self._clock.monotonic())
         ):
             times.append(now + wait)

@@ -14,8 +14,8 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
-from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.limits import QueueLimits
 
 
@@ -261,7 +261,7 @@ class Broker(Protocol):
         """
         ...
 
-    def take_held(self) -> HeldMessages:
+    def take_received(self) -> ReceivedMessages:
         """Return what `export` of others can miss because this object has received it.
 
         These are its unacknowledged messages, and the IDs of those that it returned since the last call.

@@ -55,7 +55,7 @@ class QueueRow(Struct, frozen=True):
         return (self.ready or 0) + (self.unacked or 0)
 
     @property
-    def held(self) -> int:
+    def total(self) -> int:
         """The known number of messages, including those being processed, delayed and held ones."""
         return self.due + (self.delayed or 0) + (self.held_calls or 0)
 

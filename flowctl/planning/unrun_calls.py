@@ -177,9 +177,9 @@ def _aftermath(
     if is_absence and unrun.failure.type == BY_USER.type:  # with its run
         return Aftermath([], [], False)
     if is_absence:
-        held = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.held.items()}
+        carried = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.carried.items()}
         return Aftermath(
-            tickets.holding(held).pass_on(message, (), reason=reason_of(message)), [], False
+            tickets.holding(carried).pass_on(message, (), reason=reason_of(message)), [], False
         )
     if unrun.failure.type == BY_USER.type:
         return after_cancellation(tickets, message, call)
@@ -266,7 +266,7 @@ def _arrival(destination: Destination, sent: Outgoing) -> Arrival | None:
             socket = f"{destination.network}.{destination.socket}"
             slot = Slot(socket=socket, key="", argument="", message=absence)
             call = _call(destination, absence, CallStatus.WAITING)
-            return collected(collector, tickets.held[collector.name], slot, call)
+            return collected(collector, tickets.carried[collector.name], slot, call)
     return None
 
 

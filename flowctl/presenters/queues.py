@@ -33,7 +33,7 @@ def _queue(control: Control, name: str) -> Sheet:
     )
     waiting = []
     with suppress(Denied):  # everyone may see the length of a queue
-        waiting = queues.peek(control, full, limit=10) if row.held else []
+        waiting = queues.peek(control, full, limit=10) if row.total else []
     oldest = ("Oldest messages", traffic_views.messages(waiting, now))
     sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
     return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))

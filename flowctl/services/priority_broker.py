@@ -20,8 +20,8 @@ from msgspec import structs
 from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
 from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
-from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
+from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.naming import (
     DEAD,
     LEADER_QUEUE,
@@ -199,11 +199,13 @@ class PriorityBroker:
         """Pass copies of all messages to `take`, under the names of their whole queues."""
         self.physical.export(self._all_parts(queues), lambda some: take(list(map(_whole, some))))
 
-    def take_held(self) -> HeldMessages:
+    def take_received(self) -> ReceivedMessages:
         """Return what this object has received, under the names of whole queues."""
-        held = self.physical.take_held()
-        returned = {call: whole_queue(queue) for call, queue in held.returned.items()}
-        return structs.replace(held, messages=tuple(map(_whole, held.messages)), returned=returned)
+        received = self.physical.take_received()
+        returned = {call: whole_queue(queue) for call, queue in received.returned.items()}
+        return structs.replace(
+            received, messages=tuple(map(_whole, received.messages)), returned=returned
+        )
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is; those of higher priorities are ahead of it."""

@@ -71,7 +71,7 @@ def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
     """Return the measurements of queues."""
     values: dict[Series, float] = {}
     for name, depth in depths.items():
-        values["queue", name, "ready"] = depth.waiting
+        values["queue", name, "ready"] = depth.ready
         values["queue", name, "unacked"] = depth.unacked
     return values
 

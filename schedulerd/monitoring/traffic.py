@@ -31,7 +31,7 @@ class TrafficMeter:
         self._first = control.clock.now().timestamp() * 1e6
         """Calls that ended earlier belong to the time without a leader."""
         self._at: datetime | None = None
-        self._held: dict[str, int] = {}
+        self._lengths: dict[str, int] = {}
         self._inputs: dict[tuple[str, str, str, int], Traffic] = defaultdict(Traffic)
         """By network, socket and plug, and by the version that ran the calls."""
 
@@ -52,17 +52,19 @@ class TrafficMeter:
     ) -> list[Sample]:
         """Return the traffic since the last call, and begin to count again."""
         since, self._at = self._at, now
-        held = {
-            name: depth.waiting + depth.unacked
+        lengths = {
+            name: depth.ready + depth.unacked
             for name, depth in depths.items()
             if name in model.consumers
         }
-        before, self._held = self._held, held
+        before, self._lengths = self._lengths, lengths
         if since is None or (seconds := (now - since).total_seconds()) <= 0:
             return []
         empty = partial(Traffic, round(seconds, 3))
         found: dict[tuple[str, str], Traffic] = defaultdict(empty)
-        grown = [(name, Traffic(growth=held[name] - before[name])) for name in held.keys() & before]
+        grown = [
+            (name, Traffic(growth=lengths[name] - before[name])) for name in lengths.keys() & before
+        ]
         versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
         for (network, socket, _, version), traffic in self._inputs.items():
             if version:

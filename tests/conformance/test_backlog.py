@@ -138,7 +138,7 @@ class Stage:
         part = self.message("gather", plug=GATHER.name, gathers=(Gather("a.split", "s", 0, 2),))
         collectors = traffic.unrun_calls.collectors(self.network)
         (gather,) = collectors.by_name.values()
-        ticket = Tickets.of(collectors, gather.queue, part.gathers).held[gather.name]
+        ticket = Tickets.of(collectors, gather.queue, part.gathers).carried[gather.name]
         slot = Slot(socket=f"{self.network}.b.collect", key="", argument="", message=part)
         arrivals.append(collected(gather, ticket, slot, self.record(part, "b.collect")))
         traffic.joins.arrive(arrivals)
@@ -184,7 +184,7 @@ class Stage:
         for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]:
             fate = row.role if row.role in ("left", "trash") else "waits"
             listed = queues.all_messages(control, row.name)
-            assert row.held == len(listed), f"{row.name} is counted and listed differently"
+            assert row.total == len(listed), f"{row.name} is counted and listed differently"
             found |= {message.id: fate for message in listed}
         sockets = {f"{row.network}.{row.socket}" for row in joins.list_joins(control)}
         for call_id in self.ids.values():

@@ -64,7 +64,7 @@ def test_agents_are_notified_of_the_end_of_a_request(store: Store) -> None:
 
 
 def test_a_request_replaces_only_those_of_its_kind(store: Store) -> None:
-    first = structs.replace(LOGS, id="h1", kind=RequestKind.HELD_MESSAGES, body="{}")
+    first = structs.replace(LOGS, id="h1", kind=RequestKind.RECEIVED_MESSAGES, body="{}")
     second = structs.replace(first, id="h2")
     store.requests.add(LOGS, NOON)
     assert store.requests.replace(first, NOON) == []

@@ -213,7 +213,7 @@ def test_purged_timers_do_not_fire_until_the_purge_is_undone(
     assert queues.purge(control, SAVE) == 2
     assert control.store.timers.seconds_left() is None
     assert counts(control, SAVE) == (0, 0)
-    assert [row.held for row in trash.list_trash(control)] == [2]
+    assert [row.total for row in trash.list_trash(control)] == [2]
     assert queued.find(control, soon).call.status == "cancelled"
     undo.take_back(control, undo.due(control).entries)
     assert [message.delayed_until for message in queues.peek(control, SAVE)] == due_times

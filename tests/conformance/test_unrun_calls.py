@@ -102,7 +102,7 @@ def arrive(control: Control, message: Message) -> list[Slot] | None:
     """Store a value of the gather as its worker does."""
     collectors = control.store.traffic.unrun_calls.collectors("n")
     (gather,) = collectors.by_name.values()
-    ticket = Tickets.of(collectors, GATHERED, message.gathers).held[gather.name]
+    ticket = Tickets.of(collectors, GATHERED, message.gathers).carried[gather.name]
     slot = Slot(socket="n.a.collect", key="", argument="", message=message)
     call = stores.call(message.id, network="n", socket="a.collect", plug=message.plug)
     return control.store.traffic.joins.arrive([collected(gather, ticket, slot, call)])[message.id]

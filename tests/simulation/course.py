@@ -74,7 +74,7 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
         course.check_first_rest()
     going = [course for course in courses if course.continues]
     if any(course.trial.flow.ending == "unstream" for course in going):
-        apply(runtime.control, documents(list(map(_repaired, flows)), runtime.layout))
+        apply(runtime.control, documents(list(map(repaired, flows)), runtime.layout))
         runtime.reload()
     for course in going:
         with course.noting_errors():
@@ -88,7 +88,7 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
     return [course.outcome for course in courses]
 
 
-def _repaired(flow: Flow) -> Flow:
+def repaired(flow: Flow) -> Flow:
     """Return a flow whose repair may have turned its streams into plain generators."""
     changed = deepcopy(flow)
     for node in changed.nodes.values() if flow.ending == "unstream" else ():

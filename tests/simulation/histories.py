@@ -17,11 +17,11 @@ from agentd.local.shared_flow import SharedFlow
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import orphaned_queues, queues, unrun_calls
-from tests.simulation import local, operations
+from tests.simulation import course, local, operations
 from tests.simulation.course import Outcome
-from tests.simulation.graph import INNER, Flow
+from tests.simulation.graph import HOME, INNER, Flow
 from tests.simulation.interpreter import Interpreter
-from tests.simulation.recipes import Layout
+from tests.simulation.recipes import Document, Layout, documents
 from tests.simulation.trial import Trial
 
 _MOST_OPERATIONS = 3
@@ -131,6 +131,11 @@ class _InterruptedRuntime(local.LocalRuntime):
                 queue._commit(queue._ended)
             queue._end = float("inf")
         return was_stopped
+
+    def recipe(self) -> Document:
+        flow = self._trial.flow
+        present = course.repaired(flow) if self._trial.is_repaired else flow
+        return documents([present], self.layout)[HOME]
 
     def work_a_little(self) -> None:
         self._shared.run(self._shared.clock.skipped)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from random import Random
@@ -22,7 +23,9 @@ from flowctl.services.maintenance import backups
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
+from tests.simulation import trial
 from tests.simulation.graph import HOME
+from tests.simulation.recipes import Document
 
 _ALL = 1_000_000
 
@@ -31,6 +34,9 @@ class Stage(Protocol):
     """The local run in which operations take place, while no call runs."""
 
     control: Control
+
+    def recipe(self) -> Document:
+        """Return a copy of the recipe that the network has now."""
 
     def run_scheduler(self) -> None:
         """Do what the scheduler does within seconds after an operation; no simulated time passes."""
@@ -102,6 +108,26 @@ class Operations:
     def rename_network(self) -> None:
         """Work under another name for a while."""
         self._work_renamed(lambda: renaming.rename_network(self._user(), HOME, "renamed"))
+
+    def move(self) -> None:
+        """Let a function work in another processor for a while."""
+        document = self._stage.recipe()
+        named = document["processors"]
+        sockets = sorted(
+            (name, socket)
+            for name, processor in named.items()
+            if "source" in processor and not processor.keys() & {"type", "typed"}
+            for socket in processor["sockets"]
+        )
+        if not sockets:
+            return
+        name, socket = self._random.choice(sockets)
+        named["moved"] = named[name] | {"sockets": {socket: named[name]["sockets"].pop(socket)}}
+        if not named[name]["sockets"]:
+            del named[name]
+        text = json.dumps(document).replace(f'"{name}.{socket}"', f'"moved.{socket}"')
+        with suppress(Refused):  # another network, or values in a join, need its name
+            self._work_renamed(lambda: trial.apply(self._user(), {HOME: json.loads(text)}))
 
     def _work_renamed(self, rename: Callable[[], object]) -> None:
         rename()

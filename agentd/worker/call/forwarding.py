@@ -62,20 +62,20 @@ def calls_of_fork(
     tickets = {
         id(slot): Tickets.of(route.collectors, route.queue, slot.message.gathers) for slot in slots
     }
-    own = [tickets[id(slot)].held.get(route.socket.id) for slot in slots]
+    own = [tickets[id(slot)].carried.get(route.socket.id) for slot in slots]
     positions = [position_of(ticket) if ticket else () for ticket in own]
     pairings = pair(list(zip(positions, slots, strict=True)), arrived.needs)
     absences = [slot for slot in slots if slot.message.content_type == ABSENT]
     has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)
     if len(pairings) == 1 and pairings[0].runs and not has_failure:
         return None
-    tickets = {key: held.without(route.own_collectors) for key, held in tickets.items()}
+    tickets = {key: whole.without(route.own_collectors) for key, whole in tickets.items()}
     sent: list[Outgoing] = []
-    for number, (pairing, held) in enumerate(
-        zip(pairings, _shares(pairings, tickets), strict=True)
-    ):
-        inputs = _inputs(route, sender, pairing, number, held.scatters)
-        sent += held.pass_on(sender, inputs, str(number)) + held.return_surplus(sender, str(number))
+    shares = zip(pairings, _shares(pairings, tickets), strict=True)
+    for number, (pairing, share) in enumerate(shares):
+        inputs = _inputs(route, sender, pairing, number, share.scatters)
+        sent += share.pass_on(sender, inputs, str(number))
+        sent += share.return_surplus(sender, str(number))
     for slot in absences:
         sent += tickets[id(slot)].pass_on(sender, (), slot.message.id, reason_of(slot.message))
     return sent
@@ -88,9 +88,9 @@ def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterabl
     for pairing in pairings:
         parts = []
         for key in map(id, pairing.values):
-            held = tickets[key].held.items()
+            carried = tickets[key].carried.items()
             parts.append(
-                tickets[key].holding({n: branch(own, given[key], uses[key]) for n, own in held})
+                tickets[key].holding({n: branch(own, given[key], uses[key]) for n, own in carried})
             )
             given[key] += 1
         yield unite(parts)

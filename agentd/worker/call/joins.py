@@ -168,9 +168,9 @@ def _expire_with_first(item: ActiveCall, values: Sequence[Message]) -> None:
 def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:
     """Return the tickets of a call of `latest`: its other values have returned theirs."""
     names = tickets.collectors.by_name
-    late = {name: late_ticket(names[name], item.message.id) for name in tickets.held}
+    late = {name: late_ticket(names[name], item.message.id) for name in tickets.carried}
     own = item.route.tickets(item.message)
-    return own.holding(late | own.held)
+    return own.holding(late | own.carried)
 
 
 def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
@@ -213,7 +213,7 @@ def _own_ticket(
     else:
         return None
     tickets = route.tickets(item.message)
-    return (route.collectors.by_name[name], tickets) if name in tickets.held else None
+    return (route.collectors.by_name[name], tickets) if name in tickets.carried else None
 
 
 def _has_all_plugs(route: CallRoute, arguments: Sequence[Argument]) -> bool:
@@ -234,7 +234,7 @@ def _collected_arrival(
         needed = ()
     elif collector.generator:
         needed = needed or (argument,)
-    ticket = tickets.held[collector.name]
+    ticket = tickets.carried[collector.name]
     if ticket not in message.gathers:
         message = structs.replace(message, gathers=tickets.entries())
     slot = structs.replace(_slot(item, "", argument), message=message)

@@ -421,7 +421,7 @@ def _route_failure(
     # Without a record of its whole input, only its message can repeat the call.
     is_dead |= report is None or (outcome.input is None and is_part(route, message))
     # Such a call can be retried and fail again, and each report needs a separate ID.
-    may_return = is_dead or tickets.held or outcome.is_stream
+    may_return = is_dead or tickets.carried or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
     document = Value(msgspec.json.encode(report or failure))
     scatters = tickets.scatters if len(plugs) == 1 and not outcome.is_stream else ()
@@ -458,8 +458,8 @@ def _with_joined_tickets(
     """Return the last value of a join with the tickets of all, for a retry with another input."""
     if joined is None:
         return message
-    held = Tickets.of(route.collectors, route.queue, message.gathers).held
-    own = (held[name] for name in route.own_collectors if name in held)
+    carried = Tickets.of(route.collectors, route.queue, message.gathers).carried
+    own = (carried[name] for name in route.own_collectors if name in carried)
     return msgspec.structs.replace(message, gathers=(*joined, *own))
 
 

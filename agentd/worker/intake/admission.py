@@ -65,7 +65,7 @@ class Action(Enum):
     """Only for `START_RULES`: the call keeps its place until its large values are on this host."""
     WAIT = auto()
     """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
-    HOLD = auto()
+    STAND_ASIDE = auto()
     """Only for `START_RULES`: the call waits for the rate of its socket, and those of other sockets pass."""
 
 
@@ -142,7 +142,7 @@ def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     if admission.socket_rates:
         own = admission.socket_rates.get(call.route.socket.name)
         if own and own.wait(admission.now):
-            return Action.HOLD
+            return Action.STAND_ASIDE
     rate = admission.rate
     return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
 
@@ -285,7 +285,7 @@ class Decisions(Struct):
                 self.starts.append(call)
             case Action.GIVE_BACK:
                 self.stale.append(call)
-            case Action.WAIT | Action.HOLD | Action.FETCH:
+            case Action.WAIT | Action.STAND_ASIDE | Action.FETCH:
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
@@ -301,7 +301,7 @@ class Admission:
         self.executors, self.clock = executors, clock
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
-        self.held: dict[str, list[ActiveCall]] = {}
+        self.rate_limited: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
         self._has_paths = False
@@ -361,7 +361,7 @@ class Admission:
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
-        if self.held or self.backlogs.is_used or self.canary:
+        if self.rate_limited or self.backlogs.is_used or self.canary:
             self._arrange(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
         for call, rows in tags:
@@ -384,8 +384,10 @@ class Admission:
 
     def _arrange(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
         """Order the waiting calls after these have arrived, and start those of the canary."""
-        for socket in [name for name in self.held if not self._socket_delay(name, self.now)]:
-            self.put_back(self.held.pop(socket))
+        for socket in [
+            name for name in self.rate_limited if not self._socket_delay(name, self.now)
+        ]:
+            self.put_back(self.rate_limited.pop(socket))
         if line := self.canary:
             self.waiting = line.take_from(self.waiting, calls)
         if self.backlogs.is_used:
@@ -460,11 +462,11 @@ class Admission:
     def _holds(self, call: ActiveCall, decision: Decision | None) -> bool:
         """Keep a call that waits for the rate of its socket, or else count it."""
         socket = call.route.socket.name
-        if decision is Action.HOLD:
-            self.held.setdefault(socket, []).append(call)
+        if decision is Action.STAND_ASIDE:
+            self.rate_limited.setdefault(socket, []).append(call)
         elif socket in self.socket_rates:
             self.socket_rates[socket].take()
-        return decision is Action.HOLD
+        return decision is Action.STAND_ASIDE
 
     def _socket_delay(self, socket: str, now: float) -> float:
         return self.socket_rates[socket].wait(now) if socket in self.socket_rates else 0.0
@@ -475,7 +477,7 @@ class Admission:
 
     def next_start(self, now: float) -> float:
         """Return the seconds until a rate lets a waiting call start; 0 if no call waits for a rate."""
-        delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.held]
+        delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.rate_limited]
         is_waiting = self.waiting or (self.canary and self.canary.waiting)
         if is_waiting and (delay := self.delay(now)):
             delays.append(delay)
@@ -494,8 +496,8 @@ class Admission:
     def withdraw(self, *, keeps_canary: bool = False) -> list[ActiveCall]:
         """Remove and return all waiting calls; with `keeps_canary`, not the recent ones in its line."""
         aside = self.canary.withdraw(self.now, only_overdue=keeps_canary) if self.canary else []
-        calls = [*chain.from_iterable(self.held.values()), *aside, *self.waiting]
-        self.held.clear()
+        calls = [*chain.from_iterable(self.rate_limited.values()), *aside, *self.waiting]
+        self.rate_limited.clear()
         self.waiting.clear()
         return calls
 

@@ -38,8 +38,8 @@ from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
 from flowctl.clock import Clock, SystemClock, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
-from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.received_messages import ReceivedMessages
 
 LEAST_FREE = 1024 * 1024
 """Minimum free bytes on the disk of the file; SQLite starts to fail below that."""
@@ -166,9 +166,9 @@ class EmbeddedBroker:
         names, now = list(queues), self._clock.now().timestamp()
         self._reader.run(lambda connection: export(connection, names, now, take))
 
-    def take_held(self) -> HeldMessages:
+    def take_received(self) -> ReceivedMessages:
         """Return nothing: `export` includes the messages that consumers have received."""
-        return HeldMessages()
+        return ReceivedMessages()
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is; None if it is in none of these queues."""

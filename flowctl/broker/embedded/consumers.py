@@ -36,7 +36,7 @@ class EmbeddedSubscription:
         self.queues: dict[str, QueueSpec | None] = {}
         """With what is known of them; None while it was never seen."""
         self.queue_ids: dict[int, str] = {}
-        self.held: set[int] = set()
+        self.unacked: set[int] = set()
         self.more = True
         """Whether its queues may hold messages that were not checked yet."""
         self.is_claiming = False
@@ -48,7 +48,7 @@ class EmbeddedSubscription:
     @property
     def free(self) -> int:
         """Number of further messages that it may hold."""
-        return 0 if self.closed else max(0, self.prefetch - len(self.held))
+        return 0 if self.closed else max(0, self.prefetch - len(self.unacked))
 
     @property
     def is_drained(self) -> bool:
@@ -165,12 +165,12 @@ class Consumers:
     ) -> None:
         """Acknowledge or return those of these deliveries that are not void, without waiting."""
         with self._lock:
-            held = [n for g, n in tags if g == self.generation and n in subscription.held]
-            subscription.held.difference_update(held)
+            own = [n for g, n in tags if g == self.generation and n in subscription.unacked]
+            subscription.unacked.difference_update(own)
             session = self.session
-        ids = self._offers.end(held, is_acknowledged=is_acknowledged)
+        ids = self._offers.end(own, is_acknowledged=is_acknowledged)
         # Offers have no rows, but waiting messages need a transaction that claims them for the free places.
-        if session and (ids or (held and subscription.more)):
+        if session and (ids or (own and subscription.more)):
             act = rows.remove_done if is_acknowledged else rows.release
             self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
 
@@ -181,7 +181,7 @@ class Consumers:
                 return None
             for one in self._subscriptions.values():
                 if one.free and one.is_drained and offer.queue in one.queue_ids.values():
-                    one.held.add(offer.number)
+                    one.unacked.add(offer.number)
                     one.more = not one.free  # while it is full, new messages go unnoticed
                     self._offers.accept(offer)
                     return one
@@ -194,8 +194,8 @@ class Consumers:
                 return
             subscription.closed = True
             del self._subscriptions[subscription.number]
-            ids = list(subscription.held)
-            subscription.held.clear()
+            ids = list(subscription.unacked)
+            subscription.unacked.clear()
             session = self.session
         ids = self._offers.end(ids, is_acknowledged=False)
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
@@ -253,7 +253,7 @@ class Consumers:
             self.generation += 1
             self._outbox.clear()
             for subscription in self._subscriptions.values():
-                subscription.held.clear()
+                subscription.unacked.clear()
         return session
 
     def enter(self, tx: Transaction, session: int, old: int, name: str) -> None:
@@ -313,7 +313,7 @@ class Consumers:
                 return
             session = self.session
             if not subscription.closed:
-                subscription.held.update(ids)
+                subscription.unacked.update(ids)
                 subscription.more |= full
                 self._outbox.append((subscription, generation, claimed))
         if subscription.closed:

@@ -187,14 +187,14 @@ def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int)
 
 def remove_done(tx: Transaction, session: int, ids: Sequence[int]) -> None:
     """Delete acknowledged messages of this session."""
-    gone = _held_messages(tx, session, ids)
+    gone = _received_messages(tx, session, ids)
     _count_each(tx, "unacked", gone, -1)
     erase(tx, gone)
 
 
 def release(tx: Transaction, session: int, ids: Sequence[int]) -> None:
     """Return messages of this session to their positions."""
-    _give_back(tx, _held_messages(tx, session, ids))
+    _give_back(tx, _received_messages(tx, session, ids))
 
 
 def release_all(tx: Transaction, session: int) -> None:
@@ -350,7 +350,7 @@ def erase(tx: Transaction, gone: Sequence[tuple[int, int]]) -> None:
         tx.execute(f"DELETE FROM {table} WHERE id IN (SELECT value FROM json_each(?))", (ids,))
 
 
-def _held_messages(tx: Transaction, session: int, ids: Sequence[int]) -> list[tuple[int, int]]:
+def _received_messages(tx: Transaction, session: int, ids: Sequence[int]) -> list[tuple[int, int]]:
     """Return those of these messages (id, queue) that the session holds."""
     return tx.execute(
         "SELECT id, queue FROM message WHERE +owner = ? AND id IN (SELECT value FROM json_each(?))",

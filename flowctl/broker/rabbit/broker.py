@@ -24,11 +24,11 @@ from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, Step, run
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.consume import RabbitSubscription
-from flowctl.broker.rabbit.held import take_held
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.ordered_queues import OrderedQueues
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
 from flowctl.broker.rabbit.read import forward_properties
+from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, declare
 from flowctl.clock import time_left
@@ -36,8 +36,8 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
-from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
 
@@ -239,14 +239,14 @@ class RabbitBroker:
             if self._ordered.must_read(name):
                 self._run(export.ready(name, take), LONG_ANSWER)
 
-    def take_held(self) -> HeldMessages:
+    def take_received(self) -> ReceivedMessages:
         """Return what the subscriptions of this object hold, and have returned since the last call."""
         self._check_open()
         if self._subscriptions:
             # Deliveries in transit arrive before the answer, and a broken connection gives none.
             run(self._loop, self._consume_link, _server(), LOOKUP)
         intakes = [subscription.deliveries for subscription in self._subscriptions]
-        return self._loop.call_and_wait(lambda: take_held(intakes), ANSWER)
+        return self._loop.call_and_wait(lambda: take_received(intakes), ANSWER)
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""

@@ -20,10 +20,10 @@ from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
-from flowctl.broker.rabbit.held import TrackedDeliveries
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
 from flowctl.broker.rabbit.read import parse_delivery
+from flowctl.broker.rabbit.received import TrackedDeliveries
 from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
 from flowctl.broker.rabbit.window import UnackedDeliveries

@@ -164,7 +164,7 @@ def trash(
         if not empty:
             show_table(queue_table(found, control.clock.now()), session.flags)
             return
-        waiting = sum(row.held for row in found)
+        waiting = sum(row.total for row in found)
         session.confirm(f"Permanently delete {plural(waiting, 'message')}?", yes=yes)
         print_message(
             session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash"

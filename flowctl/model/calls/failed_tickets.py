@@ -81,7 +81,7 @@ def after_removal(
 ) -> Aftermath:
     """Return what follows from a failed call that is given up: a cancellation for all that wait for its retry."""
     failure = _Decision(tickets, message, call, reports, is_final=False)
-    kept = tickets.without(tickets.held.keys() - failure.waiting)
+    kept = tickets.without(tickets.carried.keys() - failure.waiting)
     after = after_cancellation(kept, message, structs.replace(call, status=CallStatus.CANCELLED))
     noticed = {record.id for record in failure.aftermath().records}  # by `on_failure: fail`
     return after._replace(outgoing=[own for own in after.outgoing if own.message.id not in noticed])
@@ -126,7 +126,7 @@ class _Decision:
         concerned, waiting = self._concerned, self.waiting
         given = {
             name: branch(ticket, 0, 1, FAILED_HERE)
-            for name, ticket in self._tickets.held.items()
+            for name, ticket in self._tickets.carried.items()
             if name not in waiting
         }
         omitting = [own for own in concerned if own.name not in waiting]
@@ -197,7 +197,7 @@ class _Decision:
 
     def _waits(self, gather: Collector) -> bool:
         if gather.on_failure is None:  # a stream that failed has not yielded all its values
-            return self._tickets.held[gather.name].call_id == self._message.id
+            return self._tickets.carried[gather.name].call_id == self._message.id
         return gather.on_failure is not OnFailure.OMIT
 
     def _reason(self, collector: Collector) -> Reason:
@@ -216,7 +216,7 @@ class _Decision:
         )  # fmt: skip
 
     def _notice(self, gather: Collector) -> Outgoing:
-        call_id = notice_id(gather.name, self._tickets.held[gather.name])
+        call_id = notice_id(gather.name, self._tickets.carried[gather.name])
         behind = [own for own in self._tickets.awaiting() if own.name in self._behind(gather)]
         remedy = (
             f"; flowctl cancel --run {self._call.run_id} ends the others" if self._is_final else ""

@@ -114,13 +114,13 @@ class Tickets:
     def __init__(
         self,
         collectors: Collectors,
-        held: dict[str, Gather],
+        carried: dict[str, Gather],
         scatters: tuple[Gather, ...] = (),
         surplus: Sequence[tuple[str, Gather]] = (),
         lost: frozenset[str] = frozenset(),
     ) -> None:
         self.collectors = collectors
-        self.held = held
+        self.carried = carried
         """By the name of their collector."""
         self.scatters = scatters
         """The positions in generators that nothing gathers, for a gather that is added while they run.
@@ -135,65 +135,67 @@ class Tickets:
     @classmethod
     def of(cls, collectors: Collectors, queue: str, entries: Sequence[Gather]) -> Tickets:
         """Return the tickets among the `gathers` of a message in a queue, or of a complete join."""
-        held: dict[str, Gather] = {}
+        carried: dict[str, Gather] = {}
         surplus, others = [], []
         for entry in entries:
             name = entry.collector if entry.socket else entry.generator
             if name not in collectors.by_name:
                 others += [entry] if entry.socket else []
-            elif name in held:
+            elif name in carried:
                 surplus.append((name, entry))
             else:
-                held[name] = entry if entry.collector else structs.replace(entry, collector=name)
+                carried[name] = entry if entry.collector else structs.replace(entry, collector=name)
         # Those of 0.5.0, and of gathers that were added or renamed, name only their generator.
         adopted = []
         for name in collectors.reach(queue) if others else ():
-            if name not in held and (found := _find_scatter(others, collectors.by_name[name])):
-                held[name] = structs.replace(found, collector=found.collector or name)
+            if name not in carried and (found := _find_scatter(others, collectors.by_name[name])):
+                carried[name] = structs.replace(found, collector=found.collector or name)
                 adopted.append(found)
         scatters = tuple(entry for entry in others if entry not in adopted)
-        unreachable = held.keys() - collectors.reach(queue).keys()
+        unreachable = carried.keys() - collectors.reach(queue).keys()
         lost = frozenset(name for name in unreachable if collectors.by_name[name].generator)
-        return cls(collectors, held, scatters, surplus, lost)
+        return cls(collectors, carried, scatters, surplus, lost)
 
     def entries(self) -> tuple[Gather, ...]:
         """Return the value for `gathers`; outer collectors are first, as workers of 0.5.0 expect."""
         names = reversed(self.collectors.by_name)
-        held = (self.held[name] for name in names if name in self.held)
-        return (*self.scatters, *held, *(ticket for _, ticket in self.surplus))
+        carried = (self.carried[name] for name in names if name in self.carried)
+        return (*self.scatters, *carried, *(ticket for _, ticket in self.surplus))
 
     def awaiting(self) -> list[Collector]:
         """Return the collectors that wait for these tickets, the nearest first."""
         return [
             collector
             for name, collector in self.collectors.by_name.items()
-            if name in self.held and not is_late(self.held[name])
+            if name in self.carried and not is_late(self.carried[name])
         ]
 
-    def holding(self, held: dict[str, Gather]) -> Tickets:
+    def holding(self, carried: dict[str, Gather]) -> Tickets:
         """Return other tickets in the same scatters."""
-        return Tickets(self.collectors, held, self.scatters, lost=self.lost)
+        return Tickets(self.collectors, carried, self.scatters, lost=self.lost)
 
     def without(self, names: Iterable[str]) -> Tickets:
         """Return these tickets except for some collectors."""
         gone = set(names)
-        held = {name: ticket for name, ticket in self.held.items() if name not in gone}
+        carried = {name: ticket for name, ticket in self.carried.items() if name not in gone}
         surplus = [(name, ticket) for name, ticket in self.surplus if name not in gone]
-        return Tickets(self.collectors, held, self.scatters, surplus, self.lost)
+        return Tickets(self.collectors, carried, self.scatters, surplus, self.lost)
 
     def forked(self, joins: Iterable[Collector], fork: str) -> Tickets:
         """Return these tickets and one for each join, unless an earlier fork has issued it."""
-        return self.holding({join.name: issue(join, fork) for join in joins} | self.held)
+        return self.holding({join.name: issue(join, fork) for join in joins} | self.carried)
 
     def at_position(
         self, call_id: str, socket_id: str, index: int, total: int, mark: str
     ) -> Tickets:
         """Return the tickets for one value of a generator: a part of each, and one for each of its gathers."""
-        held = {name: branch(ticket, index, total, mark) for name, ticket in self.held.items()}
+        carried = {
+            name: branch(ticket, index, total, mark) for name, ticket in self.carried.items()
+        }
         gathers = self.collectors.gathers_of(socket_id)
         issued = {gather.name: issue(gather, call_id, index, total) for gather in gathers}
         lost = self.lost.difference(issued)
-        return Tickets(self.collectors, held | issued, self.scatters, lost=lost)
+        return Tickets(self.collectors, carried | issued, self.scatters, lost=lost)
 
     def at_last_position(self, call_id: str, socket_id: str) -> Tickets:
         """Return the tickets of a stream that failed; see `at_stream_end`."""
@@ -214,7 +216,7 @@ class Tickets:
         parts: list[list[Gather]] = [[] for _ in messages]
         omissions = []
         for name, collector in self.collectors.by_name.items():
-            if (ticket := self.held.get(name)) is None:
+            if (ticket := self.carried.get(name)) is None:
                 continue
             leading = [n for n, own in enumerate(messages) if self._carries(own, collector)]
             # With a plug, a message is a value, or an absence that a gather decides about.
@@ -303,16 +305,16 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
     mark = generator_mark(ended_generator)
     scatters = every[0].scatters
     for tickets in every:
-        for name, ticket in (*tickets.held.items(), *tickets.surplus):
+        for name, ticket in (*tickets.carried.items(), *tickets.surplus):
             by_name[name].append(_without_position(ticket, mark) if mark else ticket)
         if ended_generator and tickets.scatters != scatters:
             scatters = tuple(entry for entry in scatters if entry in tickets.scatters)
-    held, surplus = {}, []
+    carried, surplus = {}, []
     for name, parts in by_name.items():
-        held[name], *others = sorted(_merge(parts), key=_preference)
+        carried[name], *others = sorted(_merge(parts), key=_preference)
         surplus += [(name, ticket) for ticket in others]
     lost = frozenset[str]().union(*(tickets.lost for tickets in every))
-    return Tickets(every[0].collectors, held, scatters, surplus, lost)
+    return Tickets(every[0].collectors, carried, scatters, surplus, lost)
 
 
 def _preference(ticket: Gather) -> tuple[object, ...]:

@@ -17,7 +17,7 @@ class RequestKind(StrEnum):
     """Every agent responds once to a `CodeQuery`."""
     UNUSED_IMAGES = "unused_images"
     """Every agent responds once to an `ImageQuery`."""
-    HELD_MESSAGES = "held_messages"
+    RECEIVED_MESSAGES = "held_messages"
     """Every worker stores its messages for a backup, and responds once; the body is empty."""
     QUEUE = "queue"
     """The leading scheduler accepts a `QueueRequest`, carries it out and responds."""

@@ -170,7 +170,7 @@ def _queue(queue: QueueRates) -> tuple[Span, ...]:
         outlook = f"{end} in {duration(float(int(queue.seconds)) or 1.0)}"
     return (
         Span(queue.name, Tone.NAME),
-        Span(f"{count(queue.held):>4} {'dead' if is_dead else 'waiting'}", tone),
+        Span(f"{count(queue.total):>4} {'dead' if is_dead else 'waiting'}", tone),
         Span(rates),
         Span(outlook, Tone.DIM if outlook.startswith("empty") else Tone.WARN),
         Span(f"{count(queue.delayed)} delayed" if queue.delayed else "", Tone.DIM),

@@ -116,7 +116,7 @@ class MissingCall:
             rows = [
                 row for row in queues.list_with_orphans(control) if row.ready and row.role != "dead"
             ]
-            if any(row.consumers or row.held > _SHORT_QUEUE for row in rows):
+            if any(row.consumers or row.total > _SHORT_QUEUE for row in rows):
                 return False
         fleet = control.store.fleet
         silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}

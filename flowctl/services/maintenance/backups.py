@@ -6,7 +6,7 @@ or the other. What is sent from the outbox in between is kept in the database (`
 A message that is in both was processed meanwhile, and is left out.
 
 RabbitMQ does not show messages that a worker has received, so the workers are asked for them
-(`held_messages.py`). At the end, the backup waits until it has the message of each call that is recorded as
+(`received_messages.py`). At the end, the backup waits until it has the message of each call that is recorded as
 running: the call ends, or after some minutes its worker stores the message in the database.
 """
 
@@ -32,7 +32,7 @@ from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control, current_user
-from flowctl.services.maintenance.held_messages import WorkerSurvey
+from flowctl.services.maintenance.received_messages import WorkerSurvey
 from flowctl.services.queues import backlog, orphaned_queues, queues
 from flowctl.services.values import collection
 from flowctl.services.values.transfers import chunks_for_dump

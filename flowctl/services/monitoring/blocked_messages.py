@@ -92,12 +92,12 @@ def reason(control: Control, queue: str) -> str:
 
 def finding(row: QueueRow) -> Finding | None:
     """Return the finding about a queue whose messages are not consumed; `row` needs its reason."""
-    if not row.held:
+    if not row.total:
         return None
     if has_dead_letters(row):
-        return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.held)
+        return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.total)
     if row.role == LEFT:
-        return findings.orphaned_messages(row.name, row.held)
+        return findings.orphaned_messages(row.name, row.total)
     if not row.reason:
         return None
     return findings.waiting_messages(row.name, row.reader, row.due, row.reason)

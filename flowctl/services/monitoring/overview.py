@@ -13,7 +13,7 @@ def read(control: Control, network: str = "") -> Overview:
     """Return the overview of one network, or of all if `network` is empty."""
     seen = checks.observe(control, network, may_write=False)  # it is read every few seconds
     numbers = queue_rates.measure(control, seen.network)
-    queues = queue_rates.with_rates([row for row in seen.queues or () if row.held], numbers)
+    queues = queue_rates.with_rates([row for row in seen.queues or () if row.total], numbers)
     return Overview(
         at=control.clock.now(),
         leader=seen.leader,
@@ -22,6 +22,6 @@ def read(control: Control, network: str = "") -> Overview:
         agents=tuple(seen.agents),
         processors=tuple(seen.processors),
         cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in seen.agents},
-        queues=tuple(sorted(queues, key=lambda queue: -queue.held)),
+        queues=tuple(sorted(queues, key=lambda queue: -queue.total)),
         broker=seen.queues is not None,
     )

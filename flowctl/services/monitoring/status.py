@@ -45,7 +45,7 @@ def read(control: Control, network: str = "") -> Status:
     """Return the summary of a network, or of all."""
     seen = checks.observe(control, network)
     found, rows = checks.run(seen), seen.queues
-    dead = sum(row.held for row in rows or () if blocked_messages.has_dead_letters(row))
+    dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))
     failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
     notes = [finding for finding in found if not finding.is_problem]
     return Status(
@@ -53,7 +53,7 @@ def read(control: Control, network: str = "") -> Status:
         agents=tuple(seen.agents),
         processors=tuple(locks.with_locks(control, seen.processors)),
         workers=len(seen.workers),
-        ready=None if rows is None else sum(row.held for row in rows) - dead,
+        ready=None if rows is None else sum(row.total for row in rows) - dead,
         delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
         waits=tuple(waits.list_waits(control, seen.network)),
         dead=None if rows is None else dead,

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
-from flowctl.errors import NotFound, PublishFailed
+from flowctl.errors import NotFound, PublishFailed, StateDenied
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import DEAD, is_trash
 from flowctl.services.control import Control
@@ -43,8 +43,11 @@ def _sum_depths(
     if not names:
         return found
     for kind in kinds:
-        for name, depth in kind(control).depths(names).items():
-            found[name] = found[name] + depth if name in found else depth
+        with suppress(
+            StateDenied
+        ):  # an account that may only call reads neither held calls nor joins
+            for name, depth in kind(control).depths(names).items():
+                found[name] = found[name] + depth if name in found else depth
     return found
 
 

@@ -99,7 +99,7 @@ def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
     rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
     depths = backlog.depths(control, [row.name for row in rows])
     filled = [_with_depth(row, depths.get(row.name, Depth())) for row in rows]
-    shown = [row for row in filled if row.role != LEFT or row.held]
+    shown = [row for row in filled if row.role != LEFT or row.total]
     return sorted(shown, key=lambda row: row.name)
 
 
@@ -121,14 +121,14 @@ def model_queue_names(control: Control) -> set[str]:
     return {row.name for row in rows_of(control)}
 
 
-def _with_depth(row: QueueRow, held: Depth) -> QueueRow:
+def _with_depth(row: QueueRow, depth: Depth) -> QueueRow:
     return structs.replace(
         row,
-        ready=held.ready,
-        unacked=held.unacked,
-        consumers=held.consumers,
-        delayed=held.delayed,
-        held_calls=held.held,
+        ready=depth.ready,
+        unacked=depth.unacked,
+        consumers=depth.consumers,
+        delayed=depth.delayed,
+        held_calls=depth.held,
     )
 
 

@@ -22,6 +22,7 @@ def if_limited(condition: str) -> str:
 
 
 def in_networks(column: str) -> str:
+    """Return the condition that a column names a network of the account."""
     return if_limited(f"{column} = ANY ({NETWORKS})")
 
 

@@ -23,7 +23,7 @@ from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, is_late
 from flowctl.model.ids import CallId, derived_id
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_rows import write_calls
-from flowctl.state.calls.join_values import CLOSE, Held, load_values, take, write
+from flowctl.state.calls.join_values import CLOSE, Contribution, load_values, take, write
 from flowctl.state.db.bulk_sql import chunks, delete_rows, insert_rows, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -51,10 +51,10 @@ class _Leaf(NamedTuple):
     """A value or an absence, with the branches from the generator or fork to it."""
 
     path: Path
-    held: Held
+    value: Contribution
 
 
-def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
+def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Contribution]]:
     """Store new values and run the calls whose gather is complete; return the input of each, if any."""
     batch = _Batch(database, fresh)
     for some in batch.places.values():
@@ -74,7 +74,7 @@ class _Batch:
             self.places[arrival.slot.socket, arrival.slot.key].append(arrival)
         self._counts = _Counts(database, fresh.values())
         self.late = _late_arrivals(database, self.places, self._counts)
-        self.fired: dict[CallId, list[Held]] = {call: [] for call in fresh}
+        self.fired: dict[CallId, list[Contribution]] = {call: [] for call in fresh}
         self._moved: set[str] = set()
         self._older = _older_values(database, fresh.values())
 
@@ -93,11 +93,11 @@ class _Batch:
             self._fire(arrivals, stored, used)
 
     def _fire(self, arrivals: Sequence[Arrival], stored: list[_Leaf], used: list[_Leaf]) -> None:
-        database, calls = self._database, {leaf.held[0] for leaf in used}
+        database, calls = self._database, {leaf.value[0] for leaf in used}
         last = next((own for own in reversed(arrivals) if own.call.id in calls), arrivals[-1])
-        self.fired[last.call.id] = [leaf.held for leaf in used]
+        self.fired[last.call.id] = [leaf.value for leaf in used]
         self._counts.forget(last)
-        values = [*(leaf.held for leaf in stored), *((own.call.id, own.slot) for own in arrivals)]
+        values = [*(leaf.value for leaf in stored), *((own.call.id, own.slot) for own in arrivals)]
         if late := {call: slot for call, slot in values if call not in calls}:
             self.late |= late
         if late or any(leaf.path[1:] for leaf in used):
@@ -109,7 +109,7 @@ class _Batch:
         is_one_each = all(leaf.path[0][0] == number for number, leaf in enumerate(used))
         if stored and is_one_each and not (late or last.is_fork):
             _move(database, (last.slot.socket, last.slot.key), last.call.id)
-            self._moved.update(leaf.held[0] for leaf in stored)
+            self._moved.update(leaf.value[0] for leaf in stored)
 
     def write(self) -> None:
         """Store the values, their records and the counts."""
@@ -153,13 +153,13 @@ def _stored_leaves(database: Database, arrival: Arrival) -> list[_Leaf]:
     return [_leaf(arrival, *value) for value in values]
 
 
-_Older = Mapping[tuple[str, str], list[tuple[Held, Gather]]]
+_Older = Mapping[tuple[str, str], list[tuple[Contribution, Gather]]]
 """Values with their tickets, by the join and the fork."""
 
 
 def _older_values(database: Database, arrivals: Collection[Arrival]) -> _Older:
     """Return the values of forks that a worker of 0.5.0 has stored for these joins, by arrival or by run."""
-    found: defaultdict[tuple[str, str], list[tuple[Held, Gather]]] = defaultdict(list)
+    found: defaultdict[tuple[str, str], list[tuple[Contribution, Gather]]] = defaultdict(list)
     keys: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for arrival in arrivals:
         if arrival.ticket and arrival.is_fork:
@@ -168,10 +168,10 @@ def _older_values(database: Database, arrivals: Collection[Arrival]) -> _Older:
         # Such a ticket ends with the ID of the join.
         is_older = SlotRow.message.cast("TEXT").contains(f'"{join_id}"]')
         where = SlotRow.socket == socket, SlotRow.key.in_(sorted(some)), is_older
-        for held in load_values(database, *where):
-            for ticket in held[1].message.gathers:
+        for value in load_values(database, *where):
+            for ticket in value[1].message.gathers:
                 if ticket.generator == join_id:
-                    found[join_id, ticket.call_id].append((held, ticket))
+                    found[join_id, ticket.call_id].append((value, ticket))
     return found
 
 
@@ -302,7 +302,7 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
 def _distinct(leaves: Sequence[_Leaf]) -> list[_Leaf]:
     """Return the first value, or else absence, of each path: workers of 0.5.0 do not divide tickets."""
     found: dict[Path, _Leaf] = {}
-    for leaf in sorted(leaves, key=lambda own: own.held[1].message.content_type == ABSENT):
+    for leaf in sorted(leaves, key=lambda own: own.value[1].message.content_type == ABSENT):
         found.setdefault(leaf.path, leaf)
     return [found[path] for path in sorted(found)]
 

@@ -17,7 +17,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_rows import write_calls
-from flowctl.state.calls.join_values import Held, write
+from flowctl.state.calls.join_values import Contribution, write
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
@@ -28,7 +28,7 @@ from flowctl.state.db.traffic_tables import CallRow
 def write_across_runs(
     database: Database,
     fresh: Mapping[CallId, Arrival],
-    fired: dict[CallId, list[Held]],
+    fired: dict[CallId, list[Contribution]],
     spent: set[str],
 ) -> None:
     """Do the same as `write`, after moving the values in `fired` to the calls that continue their runs."""
@@ -53,7 +53,7 @@ def write_across_runs(
     write_events(database, events)
 
 
-def _continuing(used: Sequence[Held]) -> Slot:
+def _continuing(used: Sequence[Contribution]) -> Slot:
     """Return the value whose run continues: the first that came from a canvas or over a plug, or else the first."""
     slots = (slot for _, slot in used)
     return min(slots, key=lambda slot: (not slot.message.canvas, not slot.message.plug))
@@ -73,7 +73,7 @@ def _continuation(last: Call, main: Slot) -> tuple[Call, Outgoing]:
     return call, Outgoing(queue=main.socket, message=message)
 
 
-def _links(database: Database, call: Call, used: Sequence[Held]) -> list[Event]:
+def _links(database: Database, call: Call, used: Sequence[Contribution]) -> list[Event]:
     """Return the events that connect a call with its values of other runs, in both directions."""
     link = Event(
         id=0, at=database.clock.now(), kind="call", object=call.id, action=JOINED_WITH, note="",

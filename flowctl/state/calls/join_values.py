@@ -23,7 +23,7 @@ from flowctl.state.db.rows import insert_many, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import IS_UNRUN, FiringRow, SlotRow
 
-Held = tuple[str, Slot]
+Contribution = tuple[str, Slot]
 """A value, and the call that contributed it."""
 
 _FIRED = "SELECT call_id, position, socket, key, argument, message FROM firing WHERE call_id = {0}"
@@ -43,7 +43,7 @@ CLOSE = (
 T = TypeVar("T")
 
 
-def load_values(database: Database, *where: Any, limit: int | None = None) -> list[Held]:
+def load_values(database: Database, *where: Any, limit: int | None = None) -> list[Contribution]:
     """Return the values that match all conditions, oldest first."""
     names, order = Slot.__struct_fields__, (SlotRow.seq,)
     fields = [SlotRow.call_id, *columns(SlotRow, names)]
@@ -82,7 +82,7 @@ def find_answered(database: Database, calls: Sequence[str]) -> dict[CallId, list
 def write(
     database: Database,
     fresh: Mapping[CallId, Arrival],
-    fired: Mapping[CallId, list[Held]],
+    fired: Mapping[CallId, list[Contribution]],
     spent: AbstractSet[str],
     moved: Collection[str] = (),
 ) -> None:
@@ -112,7 +112,9 @@ def write(
     close(database, sorted(used - fresh.keys() - set(moved)))
 
 
-def _waiting_record(call: Call, values: Sequence[Held], is_used: bool, now: datetime) -> Call:
+def _waiting_record(
+    call: Call, values: Sequence[Contribution], is_used: bool, now: datetime
+) -> Call:
     """Return the record of a call whose value has just arrived."""
     if values:
         return structs.replace(call, status=CallStatus.RECEIVED)

@@ -37,7 +37,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import gathers
 from flowctl.state.calls.join_runs import write_across_runs
-from flowctl.state.calls.join_values import Held, find_answered, slot_of, take
+from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
@@ -48,7 +48,7 @@ from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
 Place = tuple[str, str]
 """Socket and key, which identify a join."""
-Queues = dict[Place, dict[str, deque[Held]]]
+Queues = dict[Place, dict[str, deque[Contribution]]]
 """Waiting values by join and argument, oldest first."""
 
 _ALL = 2**31
@@ -293,7 +293,7 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     return [value for call, value in taken.items() if (call,) in unused]
 
 
-def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
+def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Contribution]]:
     """Store new values and run the calls that they complete; return the input of each, if any."""
     waiting = _waiting_values(database, fresh.values())
     spent: set[str] = set()
@@ -306,7 +306,7 @@ def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, l
     return {call: fired[call] for call in fresh}
 
 
-def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Held]:
+def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Contribution]:
     """Add a value; return the first value of each argument if no required one is missing.
 
     The calls whose values are not needed any more are added to `spent`.
@@ -385,7 +385,9 @@ def _arguments(database: Database, place: Place) -> list[str]:
         names.append(name)
 
 
-def _first(database: Database, limits: Sequence[tuple[str, str, str, int]]) -> Iterator[Held]:
+def _first(
+    database: Database, limits: Sequence[tuple[str, str, str, int]]
+) -> Iterator[Contribution]:
     """Return the first values of arguments (socket, key, name, count), oldest first."""
     for _, call, *values in sorted(look_up(database, _OLDEST, limits), key=itemgetter(0)):
         yield call, slot_of(*values)

@@ -34,7 +34,7 @@ TABLE = "flowctl_sent_message"
 _FORMER_TABLE = "sent_message"
 """Its name in earlier versions, which other applications may use as well."""
 _NAME = LeaseRow.name == "backup"
-_TO_WORKERS = DaemonRequestRow.kind == RequestKind.HELD_MESSAGES
+_TO_WORKERS = DaemonRequestRow.kind == RequestKind.RECEIVED_MESSAGES
 _BEFORE = timedelta(hours=2)
 """Time by which held messages are older than the backup: they are sent before those of the queues."""
 _NAMES = ", ".join(COLUMNS)
@@ -120,7 +120,7 @@ class SentMessages(Repository):
             self._execute(_POSTGRES_END if self.database.driver.has_procedures else _SQLITE_END)
 
     @writing
-    def keep_held(self, messages: Sequence[Outgoing]) -> None:
+    def keep_received(self, messages: Sequence[Outgoing]) -> None:
         """Add copies of a worker's messages to the backup that is being made, by passing them through the outbox."""
         at = micros(server_time(self.database) - _BEFORE)
         # Rows that are in the outbox already stay there, and are in the backup, too.

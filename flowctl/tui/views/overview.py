@@ -192,7 +192,7 @@ class OverviewView(Dashboard):
         up = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
         notes = {
             "networks": f"concurrency {running} of {sum(flow.concurrency for flow in seen.flows)}",
-            "queues": plural(sum(queue.held for queue in seen.queues), "message")
+            "queues": plural(sum(queue.total for queue in seen.queues), "message")
             * bool(seen.queues),
             "hosts": f"{up} of {len(seen.agents)} up",
         }

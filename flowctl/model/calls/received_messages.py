@@ -7,7 +7,7 @@ from msgspec import Struct
 from flowctl.model.calls.messages import Outgoing
 
 
-class HeldMessages(Struct, frozen=True, kw_only=True):
+class ReceivedMessages(Struct, frozen=True, kw_only=True):
     """What the subscriptions of a process have received and not acknowledged."""
 
     messages: tuple[Outgoing, ...] = ()
@@ -18,7 +18,7 @@ class HeldMessages(Struct, frozen=True, kw_only=True):
     """False if it returned more than it remembers."""
 
 
-class HeldReport(Struct, frozen=True, kw_only=True):
+class ReceivedReport(Struct, frozen=True, kw_only=True):
     """The answer of a worker to a backup, after it has stored copies of the messages that it holds."""
 
     agent: str
@@ -27,5 +27,5 @@ class HeldReport(Struct, frozen=True, kw_only=True):
     queues: tuple[str, ...] = ()
     """The queues that it consumes."""
     returned: dict[str, str] = {}
-    """As in `HeldMessages`, like `is_complete`."""
+    """As in `ReceivedMessages`, like `is_complete`."""
     is_complete: bool = True

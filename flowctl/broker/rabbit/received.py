@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.window import UnackedDeliveries
-from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.received_messages import ReceivedMessages
 
 MAX_RETURNED = 10_000
 """Maximum number of returned messages that a subscription remembers."""
@@ -33,7 +33,7 @@ class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
         super().clear()
 
 
-def take_held(intakes: Iterable[TrackedDeliveries]) -> HeldMessages:
+def take_received(intakes: Iterable[TrackedDeliveries]) -> ReceivedMessages:
     """Return what these channels hold and have returned, and forget the latter."""
     messages: list[Outgoing] = []
     returned: dict[str, str] = {}
@@ -44,4 +44,4 @@ def take_held(intakes: Iterable[TrackedDeliveries]) -> HeldMessages:
         is_complete &= len(intake.returned) < MAX_RETURNED
         returned |= intake.returned
         intake.returned = {}
-    return HeldMessages(messages=tuple(messages), returned=returned, is_complete=is_complete)
+    return ReceivedMessages(messages=tuple(messages), returned=returned, is_complete=is_complete)

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from flowctl.errors import TimedOut
-from flowctl.model.calls.held_messages import HeldReport
+from flowctl.model.calls.received_messages import ReceivedReport
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest
@@ -105,15 +105,17 @@ class WorkerSurvey:
         end = clock.monotonic() + RETURNED_WITHIN
         until(lambda: ConditionState(clock.monotonic() >= end, ""), clock)
 
-    def _new_request(self) -> OpenRequest[HeldReport]:
+    def _new_request(self) -> OpenRequest[ReceivedReport]:
         """Return a request that is renewed with the lease of the backup."""
         store, clock = self._control.store, self._control.clock
-        return OpenRequest(store, clock, RequestKind.HELD_MESSAGES, {}, HeldReport, lifetime=LEASE)
+        return OpenRequest(
+            store, clock, RequestKind.RECEIVED_MESSAGES, {}, ReceivedReport, lifetime=LEASE
+        )
 
-    def _answers(self) -> list[HeldReport]:
+    def _answers(self) -> list[ReceivedReport]:
         silent: list[str] = []
 
-        def is_complete(answers: list[HeldReport]) -> bool:
+        def is_complete(answers: list[ReceivedReport]) -> bool:
             left = self._control.store.worker_reports.processes() - {
                 answer.process for answer in answers
             }

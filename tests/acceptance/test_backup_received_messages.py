@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from flowctl.errors import TimedOut
-from flowctl.services.maintenance import backups, held_messages
+from flowctl.services.maintenance import backups, received_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
 from tests.freezing import freeze
@@ -88,7 +88,7 @@ def test_backup_includes_a_message_held_only_while_the_queue_is_read(net: Stage)
 def test_a_worker_that_does_not_answer_fails_the_backup(
     net: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(held_messages, "ANSWER", 0.5)
+    monkeypatch.setattr(received_messages, "ANSWER", 0.5)
     worker = psutil.Process(net.pid("slow"))
     freeze(worker.pid)
     try:
