@@ -104,7 +104,8 @@ class _InterruptedRuntime(local.LocalRuntime):
             return was_stopped
         if not self._is_due():
             # Canvases send their steps to the names that sockets had at their start.
-            return renamed_queues.follow(self.control, is_complete=True) > 0 or was_stopped
+            renamed_queues.follow(self.control, is_complete=True)
+            return was_stopped or self._shared.queue._has_messages()
         _, name = self._pending.pop(0)
         with self._operating():
             getattr(self._operations, name)()
