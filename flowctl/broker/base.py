@@ -48,7 +48,7 @@ class Depth(Struct, frozen=True, kw_only=True):
     unacked: int = 0
     consumers: int = 0
     delayed: int = 0
-    """Messages that an earlier release delayed in the embedded broker; `services.backlog` adds timers."""
+    """Messages that an earlier release delayed in the embedded broker; `services.queues.backlog` adds timers."""
     held: int = 0
     """Calls that wait in the database for their partition or a decision; counted like `delayed`."""
 

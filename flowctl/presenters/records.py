@@ -21,9 +21,7 @@ from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, tags
 from flowctl.services.records.call_pages import ROWS
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import first_of
 
 _FAR = 20_000

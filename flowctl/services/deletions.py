@@ -14,8 +14,8 @@ from flowctl.services.access import accounts
 from flowctl.services.calls import calls
 from flowctl.services.cluster import fleet, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, networks, plugs, recipes, sockets
-from flowctl.services.queues import queues
+from flowctl.services.networks import affected, network_edits, networks, plugs, recipes, sockets
+from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
 
@@ -82,6 +82,8 @@ def _part(
         yield from running
         if purge:
             gone = queues.delete_all(control, plan.waiting)
+            abandoned = affected.abandoned_queues(plan.changes, plan.recipe.spec)
+            backlog.delete_used_values(control, abandoned)
             yield f"{plural(gone, 'queue')} deleted with their messages"
 
     return Deletion(f"{kind} {name}", carry_out, plan)

@@ -7,8 +7,11 @@ from flowctl.regex import lazy_compile
 LINK_PREFIX = "fca_"
 _MARK = LINK_PREFIX.encode()
 _HIDDEN = LINK_PREFIX + "***"
-_LINK = lazy_compile(LINK_PREFIX + "[0-9a-f]{33,64}")
-"""The ID of a call, and at least the beginning of the random part: a text may have been shortened."""
+_LINK = lazy_compile("(?:(?<![0-9a-f])|(?<=%2f))" + LINK_PREFIX + "[0-9a-f]{48,64}")
+"""The ID of a call, and at least half of the random part: a text may have been shortened, and less is of no use.
+
+The end of a hexadecimal name before `_` and a checksum is no link.
+"""
 _CUT_LINK = lazy_compile(r"f(?:c(?:a(?:_[0-9a-f]{0,63})?)?)?\Z")
 _LENGTH = len(LINK_PREFIX) + 64
 
@@ -18,6 +21,9 @@ def hide_links(text: str, mask: str = _HIDDEN) -> str:
 
     >>> hide_links("https://example.org/approve/fca_" + "0" * 64 + " is new")
     'https://example.org/approve/fca_*** is new'
+    >>> names = ["a35f1fca_" + "0" * 64, "fca_" + "0" * 40]
+    >>> [hide_links(name) == name for name in names]
+    [True, True]
     """
     return _LINK.sub(mask, text) if LINK_PREFIX in text else text
 

@@ -246,7 +246,9 @@ def queue_readings(
     growing = full = None
     if depth and (history := histories.get(name)):
         growing = 0.0 if history.growing_since is None else now - history.growing_since
-        seconds = seconds_until_full(depth.waiting, history.growth, spec.max_length)
+        # Held calls have left the queue at the broker, so only they may be growing.
+        growth = history.growth if depth.ready else 0.0
+        seconds = seconds_until_full(depth.ready, growth, spec.max_length)
         full = inf if seconds is None else seconds
     yield ("queue", network, name, "growing"), growing
     if spec.max_length:

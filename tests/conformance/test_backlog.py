@@ -277,6 +277,20 @@ def delete_network(stage, **options):
     stage.delete("network", stage.network, **options)
 
 
+def delete_sockets(stage):
+    spec = stage.control.store.flows.spec(stage.network)
+    processors = (spec.processors[0], stores.processor("b", "spare"))
+    stores.apply(stage.control.store, structs.replace(spec, processors=processors, plugs=()))
+
+
+def rename_processor(stage):
+    renaming.rename_processor(stage.control, "b", "c")
+
+
+def rename_network(stage):
+    renaming.rename_network(stage.control, stage.network, f"{stage.network}x")
+
+
 def take_back(stage):
     undo.undo(stage.control)
 
@@ -303,16 +317,8 @@ OPERATIONS = {
     "cancel": ([cancel_runs], "waits", dict.fromkeys(IN_JOINS, "ended")),
     "gc": ([collect_records], "waits", {}),
     "backup and recover": ([back_up_and_recover], "waits", {}),
-    "rename processor": (
-        [lambda stage: renaming.rename_processor(stage.control, "b", "c")],
-        "waits",
-        {},
-    ),
-    "rename network": (
-        [lambda stage: renaming.rename_network(stage.control, stage.network, f"{stage.network}x")],
-        "waits",
-        {},
-    ),
+    "rename processor": ([rename_processor], "waits", {}),
+    "rename network": ([rename_network], "waits", {}),
     "delete processor": ([partial(delete_processor, **force)], "left", {}),
     "delete processor and gc": ([partial(delete_processor, **force), collect_records], "left", {}),
     "delete processor and move": (
@@ -320,6 +326,8 @@ OPERATIONS = {
         "waits",
         {},
     ),
+    "delete sockets and rename the network": ([delete_sockets, rename_network], "left", {}),
+    "delete sockets and rename the processor": ([delete_sockets, rename_processor], "left", {}),
     "delete processor and undo": ([partial(delete_processor, **force), take_back], "waits", {}),
     "purge processor": ([Stage.run_scheduler, partial(delete_processor, purge=True)], "trash", {}),
     "purge processor and undo": (
@@ -436,3 +444,15 @@ def test_nobody_decides_at_a_removed_socket(stage):
     assert (len(before), pending()) == (2, set())
     take_back(stage)
     assert pending() == before
+
+
+def test_a_socket_that_takes_a_name_continues_the_values_that_were_left(stage):
+    delete_processor(stage, force=True)
+    store = stage.control.store
+    spec = store.flows.spec(stage.network)
+    stores.apply(
+        store, structs.replace(spec, processors=(*spec.processors, stores.processor("c", "pair")))
+    )
+    renaming.rename_processor(stage.control, "c", "b")
+    collect_records(stage)
+    assert stage.fates()["join"] == "waits"

@@ -1,10 +1,14 @@
 """The inbox: keys decide about the selected call, with or without a comment."""
 
+from tests import stores
 from tests.approvals import request
 from tests.screen import Home, Screen
 
 
 def test_calls_are_approved_and_rejected(home: Home) -> None:
+    stores.apply(
+        home.control.store, stores.shop(processors=(stores.processor("review", "order"),), plugs=())
+    )
     approvals, ids = home.control.store.traffic.approvals, ["a" * 32, "b" * 32]
     approvals.arrive([request(ids[0], b'"tea"'), request(ids[1], b'"yacht"')])
 

@@ -12,10 +12,7 @@ from collections.abc import Iterable
 
 from agentd.runtime.failures import GAP
 from flowctl.model.networks.secret import MIN_LENGTH
-from flowctl.text.approval_links import (
-    hide_links,
-    start_of_cut_link,
-)
+from flowctl.text.approval_links import hide_links, start_of_cut_link
 from flowctl.text.terminal_text import final_text
 
 MASK = "***"

@@ -14,9 +14,7 @@ from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.values import Value
 from flowctl.services.control import Control
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 
 
 class Stored(NamedTuple):

@@ -93,8 +93,8 @@ def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
         return sort_table(hosts_view(hosts.list_hosts(control), now), "-cpu_percent")
     if name == "processors":
         return loads(resource_usage.loads(control, rates), now)
-    held = [queue for queue in rates if queue.total or queue.in_rate]
-    return sort_table(levels(held, now), "-ready")
+    shown = [queue for queue in rates if queue.total or queue.in_rate]
+    return sort_table(levels(shown, now), "-ready")
 
 
 def _show(tables: Sequence[Table], flags: Flags) -> None:

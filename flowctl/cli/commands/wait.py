@@ -162,9 +162,10 @@ def _exists(
 def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     full = queues.find(control, name)
     depth = backlog.depths(control, [full]).get(full)
-    held, running = (depth.total, depth.unacked) if depth else (0, 0)
-    state = waiting.ConditionState(held <= most, f"{full} contains {plural(held, 'message')}")
-    needs_consumer = held - running > most  # running calls end in any case
+    total = depth.total if depth else 0
+    running = depth.unacked if depth else 0
+    state = waiting.ConditionState(total <= most, f"{full} contains {plural(total, 'message')}")
+    needs_consumer = total - running > most  # running calls end in any case
     return health.with_consumer(control, full, state) if needs_consumer else state
 
 

@@ -15,9 +15,7 @@ from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
-from flowctl.text.approval_links import (
-    LINK_PREFIX,
-)
+from flowctl.text.approval_links import LINK_PREFIX
 
 LINK_PATH = "/approve/"
 LINK_HEADER = "x-flowctl-link"

@@ -34,9 +34,7 @@ from flowctl.portable.references import (
     substitute,
 )
 from flowctl.regex import lazy_compile
-from flowctl.text.approval_links import (
-    hide_links,
-)
+from flowctl.text.approval_links import hide_links
 
 MAX_PATH = 200
 """Characters of a path."""

@@ -18,14 +18,17 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
     """Return the new name of each moved socket, and of each plug that only changes its name or its argument.
 
     Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the name
-    of the plug, so those from before and after the change would never meet. Plugs into other networks have no
+    of the plug, so those from before and after the change would never meet. A move is refused while
+    a gather holds values, so its plug can follow. Plugs into other networks have no
     queue. The task of an application also counts as moved if its new socket exists already.
     """
     meeting, moved = _waiting_for_all(target), moves(changes)
     plugs = {
         plug_name(old): plug_name(new)
         for old, new in _replaced_plugs(changes, moved)
-        if not old.gather and new.target not in meeting and not leaves_network(old)
+        if (not old.gather or moved.keys() & {old.source, old.target})
+        and new.target not in meeting
+        and not leaves_network(old)
     }
     return _rerouted(changes, target) | moved | plugs
 

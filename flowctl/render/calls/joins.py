@@ -14,9 +14,7 @@ from flowctl.regex import lazy_compile
 from flowctl.render.basics.table import Field, Sheet, attributes, build, builtin
 from flowctl.render.calls.call_tables import body_text, body_value
 from flowctl.render.networks.flow_tables import properties
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import age, one_line, plain
 
 _ID = lazy_compile(r"\b([0-9a-f]{12})[0-9a-f]{20}$")

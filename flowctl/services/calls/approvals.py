@@ -27,9 +27,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import one_line, printable
 
 MAX_NAME = 80

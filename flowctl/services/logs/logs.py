@@ -27,9 +27,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
-from flowctl.text.approval_links import (
-    hide_links,
-)
+from flowctl.text.approval_links import hide_links
 from flowctl.text.formatting import first_of
 from flowctl.text.terminal_text import final_text, without_sequences
 

@@ -138,7 +138,7 @@ def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_
     if depth.ready or depth.delayed or depth.held:
         queues.declare(control, [new])
         try:
-            return backlog.move(control, old, new.name)
+            return backlog.move(control, old, new.name, limit=new.max_length)
         except PublishFailed as error:
             if not error.is_full:
                 raise

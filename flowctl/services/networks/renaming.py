@@ -54,7 +54,7 @@ def rename_processor(control: Control, address: str, new: str) -> str:
 def rename_network(control: Control, old: str, new: str) -> str:
     """Rename a network with everything in it; its workers are replaced, its tokens and accounts follow.
 
-    Returns what an administrator has left to do for the accounts; empty if nothing.
+    Returns whose rights have ended, and what an administrator has left to do for the accounts; empty if nothing.
 
     Raises:
         NotFound: there is no such network.
@@ -66,9 +66,11 @@ def rename_network(control: Control, old: str, new: str) -> str:
     control.store.flows.network(old)
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
+    notes = former_rights.warnings(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)
-    return accounts.follow_network(control, new)
+    notes.append(accounts.follow_network(control, new))
+    return "; ".join(filter(None, notes))
 
 
 def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None:

@@ -210,6 +210,11 @@ def delete_queues(control: Control, queues: Iterable[str]) -> int:
     return count
 
 
+def delete_used_values(control: Control, sockets: Sequence[str]) -> None:
+    """Delete the values that `latest` joins of removed sockets would use again if these returned."""
+    control.store.traffic.left_values.delete_used(sockets)
+
+
 def settle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
     """Treat what workers stored after these queues lost their consumer like what was there at the removal."""
     traffic = control.store.traffic

@@ -21,7 +21,7 @@ from flowctl.services.queues.backlog import FULL_PAUSE
 BATCH = 500
 """Timers that fire in one transaction."""
 PUBLISH_TIMEOUT = 4.0
-"""Seconds to wait for the broker; after five, the scheduler sends the messages from the outbox."""
+"""Seconds to wait for the broker; after five, a scheduler may send the messages from the outbox."""
 RECHECK = 600.0
 """Seconds after which all cancellations are applied again: a call may fail just as it is cancelled."""
 

@@ -22,9 +22,7 @@ from flowctl.state.db.fields import (
     micros,
 )
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, CallRow
-from flowctl.text.approval_links import (
-    hide_links,
-)
+from flowctl.text.approval_links import hide_links
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
 WITH_INPUT = (*COLUMNS, "input", "input_type")

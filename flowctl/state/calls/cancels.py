@@ -28,13 +28,13 @@ from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
-from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.waits import Waits
 from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
+from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import bump_revision, delete, select, update, write_events
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import (

@@ -47,9 +47,7 @@ from flowctl.state.db.traffic_tables import (
     CallOwnerRow,
     CallRow,
 )
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""

@@ -42,7 +42,7 @@ from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
-from flowctl.state.db.place_locks import lock_places as lock_places
+from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import exactly, load, update
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 

@@ -14,11 +14,11 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
-from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.rows import count, select
+from flowctl.state.db.place_locks import lock_places
+from flowctl.state.db.rows import count, delete, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import SlotRow
 from flowctl.state.networks.removal import IS_LEFT, end_waits
@@ -72,6 +72,15 @@ class LeftValues(Repository):
         if target is not None:
             put(database, [(outgoing.message.id, outgoing) for outgoing in moved])
         return moved
+
+    @writing
+    def delete_used(self, sockets: Sequence[str]) -> None:
+        """Delete what the `latest` joins of these removed sockets have kept for further calls."""
+        is_removed = SlotRow.socket.not_in(SocketRow.select(SocketRow.queue))
+        for some in chunks(sockets):
+            delete(
+                self.database, SlotRow, SlotRow.socket.in_(some), is_removed, SQL(f"NOT {IS_LEFT}")
+            )
 
     @writing
     def end_late(self, socket: str) -> None:

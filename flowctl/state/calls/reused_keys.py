@@ -22,7 +22,7 @@ from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow
 _KEPT = timedelta(days=90)
 """After the due time of a call without a record; a cancellation is kept as long."""
 _PRESENT = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0} AND network = {1}"
-_RECORD = 'SELECT id, run_id, status, duration, attempt FROM "call" WHERE id = {0}'
+_RECORD = 'SELECT id, run_id, status, started_at, duration, attempt FROM "call" WHERE id = {0}'
 _DROPPED = "SELECT id, seq FROM dropped WHERE id = {0}"
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
@@ -47,11 +47,12 @@ class ReusedKeys(Repository):
         """
         runs: dict[CallId, str] = {id_: id_ for id_ in ids}
         ended = set()
-        for id_, run_id, status, duration, attempt in look_up(
+        for id_, run_id, status, started_at, duration, attempt in look_up(
             self.database, _RECORD, [(id_,) for id_ in runs]
         ):
             runs[id_] = run_id
-            if duration or attempt > 1 or status not in _NOT_RUN:
+            is_canvas = started_at is not None and duration is None  # its steps may have run
+            if is_canvas or duration or attempt > 1 or status not in _NOT_RUN:
                 del runs[id_]
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)

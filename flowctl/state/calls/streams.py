@@ -14,9 +14,7 @@ from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.rows import delete, select
 from flowctl.state.db.traffic_tables import StreamValueRow
-from flowctl.text.approval_links import (
-    hide_links_in_body,
-)
+from flowctl.text.approval_links import hide_links_in_body
 
 _COLUMNS = ("call_id", "position", "content_type", "size", "body")
 _LAST = (

@@ -34,9 +34,7 @@ from flowctl.state.db.fields import clean, micros
 from flowctl.state.db.rows import delete, expire, select, within
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import TaskEntryRow
-from flowctl.text.approval_links import (
-    hide_links,
-)
+from flowctl.text.approval_links import hide_links
 
 _COLUMNS = ("network", *Entry._fields, "at")
 _UPDATE = "ON CONFLICT (network, id) DO UPDATE SET at = excluded.at, "

@@ -42,7 +42,7 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_visible_message(source text, socket text, message text) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
 DECLARE
-    link text := '(fca_)[0-9a-f]{33,64}';
+    link text := '(?:(?<![0-9a-f])|(?<=%2f))(fca_)[0-9a-f]{48,64}';
     body text := substring(message FROM '"body":"([A-Za-z0-9+/=]+)"');
     hidden text := regexp_replace(encode(decode(body, 'base64'), 'escape'), link, '\1***', 'g');
 BEGIN

@@ -24,9 +24,7 @@ from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.state.db.traffic_tables import LeaseRow
-from flowctl.text.approval_links import (
-    hide_links,
-)
+from flowctl.text.approval_links import hide_links
 
 S = TypeVar("S", bound=Struct)
 

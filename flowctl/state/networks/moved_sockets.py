@@ -33,6 +33,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     first = [change for change in changes.of("processor", "add") if change.name in homes]
     if moved:
         _protect_joins(database, changes)
+        name_changes.record_key_scopes(database, network)
     for change in first:
         carry_out(database, network, change)
     for old, new in moved.items():

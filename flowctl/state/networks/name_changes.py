@@ -27,6 +27,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     TrashRow,
 )
+from flowctl.state.networks.removal import reopen_waits
 
 _RENAMING = "renaming"
 """The action of the events from which schedulers of 0.5.0 learn of new names."""
@@ -99,24 +100,46 @@ def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: 
 
 
 def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool) -> None:
-    """Rename the sockets of waiting values, of held calls, of fired due times and of the trash."""
+    """Rename the sockets of waiting values, of held calls, of fired due times and of the trash.
+
+    What waits at a removed socket keeps its name, like the queue with its other messages.
+    """
+
+    def is_of_present(column: Any) -> list[Any]:
+        present = SocketRow.select(SocketRow.queue)
+        return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
+
     for table in (SlotRow, GatheringRow, FiringRow, FireRow):
-        rename_in(database, table.socket, old, new)
+        rename_in(database, table.socket, old, new, *is_of_present(table.socket))
     lock_places(database, [(HELD, old.partition(".")[0])])
+    has_socket = is_of_present(HeldCallRow.socket)
     # The queue of a plug may begin with the name of a processor, and keep it.
     is_processor = old.endswith(".") and not is_network
     is_direct = [HeldCallRow.queue == HeldCallRow.socket] if is_processor else []
-    rename_in(database, HeldCallRow.queue, old, new, *is_direct)
+    rename_in(database, HeldCallRow.queue, old, new, *is_direct, *has_socket)
     for column in (HeldCallRow.limit_name, HeldCallRow.socket):
-        rename_in(database, column, old, new)
+        rename_in(database, column, old, new, *has_socket)
+    # A socket continues what a removed one of its new name has left.
+    for (socket,) in select(database, [SocketRow.queue], _covered(SocketRow.queue, new)):
+        reopen_waits(database, socket)
     if is_network:
         rename_in(database, TrashRow.origin, old, new)
 
 
 def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
     """Replace a name, or the beginning of names, in a column."""
-    changed = Value(new).concat(fn.SUBSTR(column, len(old) + 1))
-    database.change(column.model.update({column: changed}).where(_covered(column, old), *where))
+    query = column.model.update({column: _renamed(column, old, new)})
+    database.change(query.where(_covered(column, old), *where))
+
+
+def _renamed(column: Any, old: str, new: str) -> Any:
+    return Value(new).concat(fn.SUBSTR(column, len(old) + 1))
+
+
+def record_key_scopes(database: Database, network: str) -> None:
+    """Write the scope of keys for the sockets that a program of 0.5.0 has added; call it before their names change."""
+    where = [SocketRow.network == network, SocketRow.key_scope == ""]
+    update(database, SocketRow, where, key_scope=SocketRow.queue)
 
 
 def _covered(column: Any, name: str) -> Any:

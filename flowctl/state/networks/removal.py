@@ -84,7 +84,8 @@ def reopen_waits(database: Database, socket: str) -> None:
     is_gathered = fn.EXISTS(GatheringRow.select(SQL("1")).where(is_counted))
     left = _value_ids(socket).where(SQL(IS_LEFT), ~is_gathered)
     for ids in (left, _approval_ids(socket)):
-        record_reopened(database, [CallRow.id.in_(ids)], CallStatus.WAITING)
+        where = [CallRow.id.in_(ids), CallRow.status != CallStatus.WAITING]
+        record_reopened(database, where, CallStatus.WAITING)
 
 
 def _approval_ids(socket: str) -> Any:

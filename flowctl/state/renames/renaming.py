@@ -95,6 +95,8 @@ class Renaming(Repository):
         flow_queries.refuse_in_rollout(self.database, network, [old])
         copies = renamed_copies.copies(self.database, network, old, new)
         renamed_copies.check(self.database, network, old, copies)
+        for name in {network, *(copy.network for copy in copies)}:
+            name_changes.record_key_scopes(self.database, name)
         self._rename(network, old, new)
         for copy in copies:
             renamed_copies.follow(self.database, copy)
@@ -191,6 +193,7 @@ class Renaming(Repository):
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
         flow_queries.refuse_in_rollout(self.database, old)
+        name_changes.record_key_scopes(self.database, old)
         renamed_links.rename(self.database, f"{old}/", f"{new}/")
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")

@@ -223,9 +223,9 @@ def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
     seen = queues.peek(control, queue, limit=ROWS)
-    held = backlog.depths(control, [queue]).get(queue)
+    depth = backlog.depths(control, [queue]).get(queue)
     table = in_order(messages(seen, control.clock.now()), _FIRST)
-    return Peeked(queue, board(table), max(len(seen), held.total - held.unacked if held else 0))
+    return Peeked(queue, board(table), max(len(seen), depth.total - depth.unacked if depth else 0))
 
 
 def _queue_of(control: Control, about: Target) -> str:

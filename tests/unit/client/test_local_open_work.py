@@ -1,20 +1,31 @@
 """Retention and changed rules leave open work intact."""
 
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from msgspec import structs
 
 from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.waits import Delay
+from flowctl.services import deletions
+from flowctl.services.calls.calls import CancelledKey
 from flowctl.services.records import retention
 from tests import stores
-from tests.unit.client.local_recipes import write
+from tests.unit.client.local_recipes import waiting, write
 
 CODE = """
 def same(x): return x
 def pair(a, b): return [a, b]
+"""
+PIPELINE = """
+network: n
+processors:
+  p: {source: {code: "def charge(x): return x"}, sockets: {charge: charge}}
+  ok: {type: approval, sockets: {ask: {}}}
+  order: {type: pipeline, steps: [p.charge, ok.ask]}
 """
 WEEKS = timedelta(weeks=2)
 
@@ -64,3 +75,23 @@ def test_a_changed_delay_does_not_concern_messages_that_wait(flow, tmp_path):
     flow._flow.load("n")
     flow.advance(WEEKS)
     assert flow.results("p.mail") == [1]
+
+
+def test_a_purge_deletes_the_values_that_a_latest_join_would_use_again(flow, tmp_path):
+    flow.load(write(tmp_path, CODE, {"bill": {"task": "pair", "join": "latest"}}, []))
+    flow.send("p.bill", "list", argument="b")
+    flow.send("p.bill", 1, argument="a")
+    assert waiting(flow) == ["slot"]
+    list(deletions.prepare(flow._control, "processor", "n/p", purge=True).carry_out())
+    assert waiting(flow) == []
+
+
+def test_the_key_of_a_cancelled_canvas_whose_steps_ran_stays_used(flow, tmp_path):
+    (tmp_path / "n.yaml").write_text(PIPELINE)
+    flow.load(tmp_path / "n.yaml")
+    socket = flow._socket("order.start")
+    send = partial(flow._send, socket, Payload(body=b"1"), SendOptions(key="order-1"))
+    send().cancel(run=True)
+    with pytest.raises(CancelledKey):
+        send()
+    assert flow.results("p.charge") == [1]

@@ -61,8 +61,10 @@ def ticks() -> SimpleQueue[str]:
 
 @pytest.fixture
 def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[Committer]:
+    outbox = SimpleNamespace(set_publisher=lambda _process: None)
     store: Any = SimpleNamespace(
-        traffic=SimpleNamespace(recorder=traffic, preload=lambda: None), events=traffic
+        traffic=SimpleNamespace(recorder=traffic, outbox=outbox, preload=lambda: None),
+        events=traffic,
     )
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=None)
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)

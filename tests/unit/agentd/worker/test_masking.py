@@ -87,7 +87,7 @@ def test_text_is_not_held_back_longer_than_necessary() -> None:
 @given(st.lists(st.integers(0, 200), max_size=8))
 def test_a_link_is_masked_wherever_writes_divide_it(cuts: list[int]) -> None:
     link = "fca_" + "0f" * 32
-    text = f"see /approve/{link} or {link[:50]}… {KEY} fca_0 of"
+    text = f"see /approve/{link} or {link[:60]}… {KEY} fca_0 of"
     places = sorted({min(cut, len(text)) for cut in cuts} | {0, len(text)})
     stream = Mask([KEY]).stream()
     shown = "".join(stream.feed(text[begin:end]) for begin, end in pairwise(places))
