@@ -42,6 +42,8 @@ class DueWork(Struct, frozen=True, kw_only=True):
     """Calls that wait for a limit, whose place a running call may hold."""
     still: float = 0.0
     """Seconds for which calls have waited and none has ended."""
+    recorded: Sequence[LongCall] = ()
+    """Running calls that only their records show: they began before a renaming or a move, in a former worker."""
 
 
 class Stall(Struct, frozen=True):
@@ -60,7 +62,8 @@ def long_calls(workers: Sequence[Worker]) -> list[LongCall]:
 
 def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
     """Return the stall of a processor that should run; None if its work moves, or may still do so."""
-    processor, calls = work.processor, long_calls(work.workers)
+    processor = work.processor
+    calls = long_calls(work.workers) or work.recorded
     title = f"{processor.network}/{processor.name} is stalled"
     blocked = work.waiting + work.limited if work.still >= BLOCKING else 0
     for call in calls:
@@ -84,6 +87,12 @@ def describe(call: LongCall, now: datetime) -> str:
     state = "has yielded nothing" if call.is_stream else "has been running"
     text = f"call {call.id[:SHORT_ID]} of {call.socket} {state} for {age(call.since, now)}"
     return f"{text}, at {call.line}" if call.line else text
+
+
+def named_call(text: str) -> str:
+    """Return the beginning of the ID of the call in the text of a stall; empty if it names none."""
+    _, separator, description = text.partition("): call ")
+    return description.partition(" ")[0] if separator else ""
 
 
 def _allowed(usual: float | None, timeout: float, *, blocks: bool) -> float:

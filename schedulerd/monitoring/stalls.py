@@ -12,14 +12,25 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor
+from flowctl.model.states import CallStatus
 from flowctl.planning import findings
 from flowctl.planning.alert_rules import NO_PROGRESS
 from flowctl.planning.alerts import Subject
-from flowctl.planning.stalls import REPORTING, DueWork, find_stall, is_excused, long_calls
+from flowctl.planning.stalls import (
+    BLOCKING,
+    REPORTING,
+    DueWork,
+    Stall,
+    find_stall,
+    is_excused,
+    long_calls,
+)
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
 from schedulerd.snapshot import Snapshot
@@ -73,12 +84,28 @@ class StallMeter:
             if work.waiting or work.limited:
                 looks[key] = _look(work, before.get(key), moment, stalled.get(key, 0.0))
                 still = moment - looks[key].moved_at
-            longest = partial(self._longest_call, work.processor.network)
-            if stall := find_stall(replace(work, still=still), longest, now):
+            if stall := self._find_stall(replace(work, still=still), now):
                 found[_subject(work.processor)] = stall.seconds, stall.text
         self._looks = looks
         self._measured_at = moment
         return found
+
+    def _find_stall(self, work: DueWork, now: datetime) -> Stall | None:
+        network = work.processor.network
+        is_unexplained = work.still >= BLOCKING and not long_calls(work.workers)
+        if is_unexplained and (call := self._oldest_running(work.processor)) and call.started_at:
+            # Its record has the former names, like those of the calls that show its usual duration.
+            network = call.network
+            recorded = LongCall(id=call.id, socket=call.socket, since=call.started_at)
+            work = replace(work, recorded=[recorded])
+        return find_stall(work, partial(self._longest_call, network), now)
+
+    def _oldest_running(self, processor: Processor) -> Call | None:
+        running = CallFilter(
+            network=processor.network, processor=processor.name, status=(CallStatus.RUNNING,),
+            ascending=True, limit=1,
+        )  # fmt: skip
+        return next(iter(self._control.store.traffic.calls.page(running)[0]), None)
 
     def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
         """Yield the work of the processors that have some, and should do it."""

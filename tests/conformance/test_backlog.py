@@ -456,3 +456,15 @@ def test_a_socket_that_takes_a_name_continues_the_values_that_were_left(stage):
     renaming.rename_processor(stage.control, "c", "b")
     collect_records(stage)
     assert stage.fates()["join"] == "waits"
+
+
+def test_retention_keeps_the_records_of_what_the_database_holds_for_a_removed_socket(stage):
+    delete_processor(stage, force=True)
+    stage.run_scheduler()
+    collect_records(stage)
+    take_back(stage)
+    statuses = {
+        place: calls.find(stage.control, stage.ids[place]).status
+        for place in ("delay", "limit", "join")
+    }
+    assert statuses == {"delay": "queued", "limit": "queued", "join": "waiting"}

@@ -36,6 +36,9 @@ def with_operations(flow: Flow, names: tuple[str, ...] = operations.NAMES) -> Fl
     changed.operations = sorted(
         (random.randint(0, calls), random.choice(names)) for _ in range(count)
     )
+    if any(name == "gc" for _, name in changed.operations):
+        for send in changed.sends:  # a key lasts only as long as its record
+            send.form = "plain" if send.form == "twice" else send.form
     return changed
 
 

@@ -129,10 +129,8 @@ def _processors(seen: Observation) -> Iterator[Finding]:
 
 def _progress(seen: Observation) -> Iterator[Finding]:
     """Yield the stalled processors; only the scheduler watches them for long enough."""
-    calls = [call.id[: stalls.SHORT_ID] for call in stalls.long_calls(seen.workers)]
     for alert in alerts.list_stalls(seen.control, seen.network):
-        named = next((call for call in calls if f"call {call} " in alert.sentence), "")
-        yield findings.stalled(alert, named)
+        yield findings.stalled(alert, stalls.named_call(alert.sentence))
 
 
 def _deployments(seen: Observation) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
-from flowctl.recipe.changes.renames import renames
+from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 from flowctl.text.formatting import plural
@@ -137,7 +137,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         for change in changes.of("processor")
         if change.action == "remove" or change.restarts
     }
-    waiting = _count_waiting(control, changes.network) if actions else {}
+    waiting = _count_waiting(control, changes) if actions else {}
     found = [
         AffectedWork(
             processor=name,
@@ -152,13 +152,15 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
     return tuple(item for item in found if item.calls or item.messages)
 
 
-def _count_waiting(control: Control, network: str) -> dict[str, int]:
-    """Return the number of messages that wait for each processor of a network."""
+def _count_waiting(control: Control, changes: Changes) -> dict[str, int]:
+    """Return the number of messages that wait for each processor, except those that move to another one."""
     flows = control.store.flows
-    owners = {socket.queue: socket.processor for socket in flows.sockets(network)}
-    for plug in flows.plugs(network):
+    targets = {socket.queue: socket.name for socket in flows.sockets(changes.network)}
+    for plug in flows.plugs(changes.network):
         if not leaves_network(plug.spec):
-            owners[plug.queue] = plug.spec.target.partition(".")[0]
+            targets[plug.queue] = plug.spec.target
+    moved = moves(changes)
+    owners = {queue: name.partition(".")[0] for queue, name in targets.items() if name not in moved}
     found = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
         for queue, depth in backlog.depths(control, owners).items():

@@ -181,7 +181,7 @@ def _retriable_sockets(control: Control, before: datetime, network: str) -> set[
     """Return the sockets, as they are recorded, whose older failed calls may have dead letters.
 
     With RabbitMQ a queue seems empty while it is read. So its depth counts only for a socket with an error
-    plug, whose failures seldom become dead letters.
+    plug, whose failures seldom become dead letters, and for a removed one.
     """
     older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
     if not (
@@ -189,13 +189,14 @@ def _retriable_sockets(control: Control, before: datetime, network: str) -> set[
     ):
         return set()
     flows, places = control.store.flows, renamed_queues.present_sockets(control, calls)
-    sockets = {(socket.network, socket.name) for socket in flows.sockets()} & {*places.values()}
+    sockets = set(places.values())
+    removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
-    handled = sockets & {(plug.network, plug.spec.source) for plug in plugs}
-    if dead := {dead_queue(".".join(place)): place for place in handled}:
+    doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
+    if dead := {dead_queue(".".join(place)): place for place in doubtful}:
         with suppress(BrokerUnavailable, Denied):
             depths = backlog.due_depths(control, dead)
-            sockets -= handled - {dead[queue] for queue, depth in depths.items() if depth.total}
+            sockets -= doubtful - {dead[queue] for queue, depth in depths.items() if depth.total}
     return {f"{call.network}.{call.socket}" for call in calls if places[call.id] in sockets}
 
 

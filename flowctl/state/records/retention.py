@@ -97,7 +97,7 @@ def expired_calls(before: datetime, network: str, retriable: Collection[str]) ->
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
-    where += [~_has_needed_value(), ~_begins_open_run()]
+    where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
     if retriable:
         failed = CallRow.alias("failed")
         gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
@@ -124,6 +124,15 @@ def _has_needed_value() -> Any:
     is_cancelled = CallRow.status == CallStatus.CANCELLED
     is_needed = (has_socket & ~is_cancelled) | (~has_socket & is_cancelled)
     return fn.EXISTS(SlotRow.select(SQL("1")).where(SlotRow.call_id == CallRow.id, is_needed))
+
+
+def _has_stored_message() -> Any:
+    """Return the condition that a call was ended by a removal, but its message is still delayed or held."""
+    is_delayed = TimerRow.message_id == CallRow.id, SQL("in_trash + 0 = 0")
+    is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
+    has_message = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
+    has_message |= fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
+    return (CallRow.status == CallStatus.CANCELLED) & has_message
 
 
 def _begins_open_run() -> Any:

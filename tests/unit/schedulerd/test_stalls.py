@@ -279,3 +279,17 @@ def test_time_without_measurements_does_not_count(open_site: Open) -> None:
     assert site.seconds_to_alert(0) is None
     site.control.clock.pass_(HOUR)
     assert site.seconds_to_alert(600) == 300
+
+
+def test_a_hung_call_of_a_former_worker_is_found_by_its_record(open_site):
+    site = open_site(
+        sockets=(SocketSpec(name="rows", task="rows", limit=PartitionLimit(concurrency=1)),)
+    )
+    site.has_run(0.2)
+    now = site.control.clock.now()
+    running = stores.call(CALL, status=CallStatus.RUNNING, started_at=now, finished_at=None)
+    site.control.store.traffic.recorder.begin([running])
+    site.hold(HoldReason.LIMIT)
+    assert site.seconds_to_alert(HOUR) == 60
+    (sentence,) = site.stalls()
+    assert f"call {CALL[:12]} of parse.rows has been running" in sentence
