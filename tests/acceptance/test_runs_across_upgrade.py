@@ -1,7 +1,10 @@
 """Runs that the previous release has begun complete after the upgrade, also while its workers still serve a part."""
 
+from collections import Counter
+
 import pytest
 
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, Daemon, until
 from tests.network_driver import STEPS, stage
@@ -80,10 +83,21 @@ def begin_runs(previous, net):
     command("send", "early.stream", "[1, 2, 3]")
     command("send", "early.fork", "1")
     command("send", "early.fork", "2")
-    for socket, count in {"last.list": 1, "last.pair": 2}.items():
-        until(lambda s=socket, n=count: len(net.calls(s, CallStatus.WAITING)) == n, socket)
-    net.wait_for_finished("early.cells", 3)
-    until(lambda: net.calls("early.stream", CallStatus.FAILED), "the stream fails")
+
+    def recorded():
+        # A filter by name needs tables that only the migration adds.
+        calls = net.control.store.traffic.calls.page(CallFilter(limit=1000))[0]
+        return Counter((call.socket, call.status) for call in calls)
+
+    expected = Counter(
+        {
+            ("last.list", CallStatus.WAITING): 1,
+            ("last.pair", CallStatus.WAITING): 2,
+            ("early.cells", CallStatus.FINISHED): 3,
+            ("early.stream", CallStatus.FAILED): 1,
+        }
+    )
+    until(lambda: expected <= recorded(), "the runs wait")
 
 
 def upgrade(net, restarted):
