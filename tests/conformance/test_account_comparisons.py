@@ -24,8 +24,6 @@ def test_only_accounts_that_read_payloads_compare(
     price = {"source": {"code": "def f(x): return x"}, "sockets": {"f": {"pure": True}}}
     file.write_text(json.dumps({"network": "shop", "processors": {"price": price}}))
     try:
-        team.add("ana", networks=("shop",))
-        team.add("support", hides_payloads=True)
         settings = load(
             {"FLOWCTL_HOME": str(tmp_path / "home"), **team_urls(team, OWNER, tmp_path)}
         )
@@ -33,6 +31,8 @@ def test_only_accounts_that_read_payloads_compare(
         with open_control(settings) as control:
             given = [SocketInputs(socket="price.f", payloads=(Payload(b'"4711-x"'),))]
             local.execute(control, recipes.read(str(file))[0], given)
+        team.add("ana", networks=("shop",))
+        team.add("support", hides_payloads=True)
         file.write_text(file.read_text().replace("return x", "return 2 * x"))
         flowctl, words = Command(tmp_path / "home"), ("plan", str(file), "--against", "1h")
         allowed = flowctl(*words, **team_urls(team, "ana", tmp_path))

@@ -297,12 +297,19 @@ def test_operators_cancel_queued_calls(home: Home) -> None:
 def test_developers_delete_sockets_and_networks(team: Team, home: Home) -> None:
     slot = Slot(socket="free.store.save", key="", argument="a", message=stores.message("held"))
     call = stores.call(
-        "held", network="free", socket="store.save", status=CallStatus.WAITING, finished_at=None
+        "held",
+        network="free",
+        socket="store.save",
+        status=CallStatus.WAITING,
+        started_at=None,
+        finished_at=None,
     )
     team.owner.traffic.joins.arrive([Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))])
     with home.login("limits_developer") as control:
-        for _ in deletions.prepare(control, "processor", "free/store").carry_out():
+        for _ in deletions.prepare(control, "processor", "free/store", force=True).carry_out():
             pass
         assert calls.find(control, "held").status is CallStatus.CANCELLED
+        undo.undo(control)
+        assert calls.find(control, "held").status is CallStatus.WAITING
         networks.delete(control, "free", purge=True)
     assert not team.owner.events.list(network="free")

@@ -196,6 +196,8 @@ DECLARE
             AND (NEW.failure IS NOT DISTINCT FROM OLD.failure OR NEW.failure::jsonb = '@cancelled')
             AND NEW.error IN (OLD.error, 'its socket was removed',
                 concat_ws(': ', '@cancelled'::jsonb ->> 'type', '@cancelled'::jsonb ->> 'message'))
+        -- A value stays in its join if its socket returns while it is being moved.
+        WHEN NEW.status = 'waiting' AND OLD.status = 'queued' THEN OLD.worker = '' AND flowctl_may('develop')
         WHEN NEW.status IN ('queued', 'received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
         -- The retry of a step closes the report that its canvas has failed.
@@ -205,7 +207,10 @@ DECLARE
     END;
 BEGIN
     IF OLD.worker = '' THEN
-        outcome := outcome || '{outputs,size,sent_at}';
+        outcome := outcome || '{outputs,size,sent_at,attempt}';
+    -- A call that waited at a removed socket ends like one that no worker has received.
+    ELSIF NEW.worker = '' AND NEW.error LIKE 'removed: %' THEN
+        outcome := outcome || '{worker}';
     END IF;
     IF NOT flowctl_is_person()
         -- An administrator deletes messages without the scheduler, and ends their calls as it would.
