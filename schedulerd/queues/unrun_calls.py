@@ -174,7 +174,7 @@ class UnrunCalls:
         if is_changed or now >= self._search_at:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
             self._orphans = set(names) - renamed_queues.present_names(control, names).keys()
-            backlog.settle_late_arrivals(control, self._orphans)
+            backlog.handle_late_arrivals(control, self._orphans)
             # Workers return the messages of a removed socket a moment later.
             self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(ORPHANS_INTERVAL))
             self._revision = model.revision

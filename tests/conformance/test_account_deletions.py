@@ -13,13 +13,16 @@ from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.management.permissions import permissions_of
 from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied, StateDenied
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
+from flowctl.model.states import TERMINAL
 from flowctl.services import deletions
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import sockets
+from flowctl.services.networks import sockets, undo
 from flowctl.services.queues import queues, trash
 from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
@@ -105,3 +108,27 @@ def test_another_client_cannot_delete_a_queue(developer: Control, scheduler: Con
         with pytest.raises(BrokerDenied, match="refused for user"):
             direct.delete(SAVE, if_empty=False)
     assert scheduler.broker.depth([SAVE])
+
+
+@pytest.mark.parametrize("kind", ["processor", "network"])
+@pytest.mark.parametrize("option", ["force", "purge"])
+def test_a_developer_gets_held_calls_and_values_back_with_undo(team, developer, kind, option):
+    value = stores.message("value", argument="a")
+    record = stores.call(
+        "value", network=NETWORK, socket="store.save", started_at=None, finished_at=None
+    )
+    slot = Slot(socket=SAVE, key="", argument="a", message=value)
+    team.owner.traffic.joins.arrive([Arrival(slot=slot, call=record, mode="zip", needs=("a", "b"))])
+    held = HeldCall(
+        message=stores.message("held"), socket=SAVE, queue=SAVE, reason=HoldReason.LIMIT,
+        since=developer.clock.now(),
+    )  # fmt: skip
+    stores.hold(team.owner, [held])
+    queues.ensure(developer, [SAVE])
+    name = NETWORK if kind == "network" else f"{NETWORK}/store"
+    list(deletions.prepare(developer, kind, name, **{option: True}).carry_out())
+    undo.undo(developer)
+    in_joins = {slot.message.id for slot in team.owner.traffic.joins.waiting_values(SAVE, "")}
+    in_queue = {message.id for message in queues.all_messages(developer, SAVE)}
+    assert in_joins | in_queue == {"value", "held"}
+    assert calls.find(developer, "value").status not in TERMINAL

@@ -215,7 +215,7 @@ def delete_used_values(control: Control, sockets: Sequence[str]) -> None:
     control.store.traffic.left_values.delete_used(sockets)
 
 
-def settle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
+def handle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
     """Treat what workers stored after these queues lost their consumer like what was there at the removal."""
     traffic = control.store.traffic
     names = list(queues)

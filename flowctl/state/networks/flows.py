@@ -221,8 +221,15 @@ class Flows(Repository):
         self.network(name)
         self.refuse_needed(name)
         counts = delete_network(self.database, name, purge=purge)
-        record(self.database, "network", name, "removed", network="" if purge else name)
+        # An account that is limited to networks cannot write events of none.
+        leaves_nothing = purge and not self._has_limited_account()
+        record(self.database, "network", name, "removed", network="" if leaves_nothing else name)
         return counts
+
+    def _has_limited_account(self) -> bool:
+        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
+
+        return bool(Accounts(self.database).limits())
 
     @writing
     def request(
