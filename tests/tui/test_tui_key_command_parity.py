@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from flowctl.cli import app as shell
 from flowctl.config.settings import load
@@ -101,6 +102,9 @@ def _more(control: Control) -> None:
         finished.given = keep(Value(b'{"n": 1}'))
     control.store.traffic.recorder.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
+    shop = control.store.flows.spec("shop")
+    review = stores.processor("review", "order")
+    stores.apply(control.store, structs.replace(shop, processors=(*shop.processors, review)))
     control.store.traffic.approvals.arrive([approvals.request("1" * 32)])
     _rollouts(control.for_user("cli", "flowctl apply"))
 
