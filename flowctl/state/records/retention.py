@@ -130,9 +130,9 @@ def _has_stored_message() -> Any:
     """Return the condition that a call was ended by a removal, but its message is still delayed or held."""
     is_delayed = TimerRow.message_id == CallRow.id, SQL("in_trash + 0 = 0")
     is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
-    has_message = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
-    has_message |= fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
-    return (CallRow.status == CallStatus.CANCELLED) & has_message
+    has_timer = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
+    has_held_call = fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
+    return (CallRow.status == CallStatus.CANCELLED) & (has_timer | has_held_call)
 
 
 def _begins_open_run() -> Any:
