@@ -29,3 +29,9 @@ def test_operations_leave_the_results_unchanged(first):
 def test_rare_flows_that_once_broke_a_law(seed):
     outcome = local.simulate(draw(seed))
     assert not outcome.violations, report.failure_text(outcome)
+
+
+@pytest.mark.parametrize("seed", [480])
+def test_rare_histories_that_once_broke_a_law(seed):
+    outcome = histories.simulate(histories.with_operations(draw(seed)))
+    assert not outcome.violations, report.failure_text(outcome)

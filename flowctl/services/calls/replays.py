@@ -481,7 +481,8 @@ def _return_edited(
     may_be_value = letter.plug or call.is_unrun or socket.spec.join.field
     is_value = may_be_value and not control.store.traffic.joins.find_fired([call.id])
     argument = letter.argument if is_value else ""
-    has_origin = is_value and letter.origin in queues.model_queue_names(control)
+    origin = control.store.renaming.history().present(letter.origin)
+    has_origin = is_value and origin in queues.model_queue_names(control)
     message = structs.replace(
         letter,
         body=edited.body,
@@ -492,7 +493,7 @@ def _return_edited(
         again=True,
     )
     control.store.traffic.retries.reopen([call.id])
-    _send(control, socket, message, letter.origin if has_origin else "")
+    _send(control, socket, message, origin if has_origin else "")
     backlog.forget_letter(control, dead_queue(socket.queue), call.id)
 
 

@@ -340,15 +340,16 @@ def _move(control: Control, source: str, target: str, named: list[str] | None, l
 def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> dict[str, int]:
     """Send dead letters back to where they came from and return how many went to each queue.
 
-    Where the plug is gone that brought one, it goes to the queue of its socket.
+    Each follows its plug to a new name. If the plug is gone, it goes to the queue of its socket.
 
     Raises:
         Refused: the socket is gone as well.
     """
     own = dead.removesuffix(DEAD)
+    history = control.store.renaming.history()
     origins: dict[str, list[str]] = {}
     for letter in letters:
-        origins.setdefault(letter.origin or own, []).append(letter.id)
+        origins.setdefault(history.present(letter.origin) or own, []).append(letter.id)
     present = model_queue_names(control)
     if origins and own not in present:
         raise Refused(

@@ -82,10 +82,11 @@ def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]
     cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
     ids = [call.id for call, _ in letters]
     fired, passed = traffic.joins.find_fired(ids), traffic.streams.passed(ids)
+    history = control.store.renaming.history()
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
     ends = {
         call.id: given_up(
-            letter, replace(call, **present), destinations.of(letter.origin or queue), socket,
+            letter, replace(call, **present), destinations.of(history.present(letter.origin) or queue), socket,
             destinations.plugs, has_fired=call.id in fired, passed=passed[call.id].count,
         )
         for call, letter in letters
