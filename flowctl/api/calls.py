@@ -253,12 +253,8 @@ class CallHandlers:
         def act() -> list[Cancelled]:
             token, given = token_of(self._session, request), request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
-            if given.keys() - {
-                "tag",
-                "network",
-                "only_tagged",
-                "force",
-            }:  # to ignore a filter would cancel too much
+            # To ignore a filter would cancel too much.
+            if given.keys() - {"tag", "network", "only_tagged", "force"}:
                 raise InvalidInput(
                     "runs are cancelled only by `tag` and `network`",
                     remedy="remove the other parameters",

@@ -79,7 +79,9 @@ class ClientSession(ProcessBound):
             return self._requester
 
     def socket(self, name: str, *, is_awaited: bool = False, follows: bool = True) -> Socket:
-        """Return a socket by name, or if it `follows` by a former one; it may be `FRESH` seconds old.
+        """Return a socket by name; it may be `FRESH` seconds old.
+
+        With `follows`, a former name of the socket is accepted, too.
 
         Raises:
             NotFound: the socket does not exist.
