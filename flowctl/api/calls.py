@@ -39,7 +39,7 @@ from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+from flowctl.services.networks import renamed_queues, sockets
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
 
@@ -130,10 +130,10 @@ class CallHandlers:
         self, request: Request, address: str, body: bytes, *, is_awaited: bool
     ) -> tuple[Socket, Sequence[Payload]]:
         """Return the socket of a request and the input of its call; raise what makes the input invalid."""
-        kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
+        kind = request.headers.get("content-type", "")
         encoding = request.headers.get("content-encoding", "")
         body = http_bodies.decompress(body, encoding, self._limits.body)
-        payloads = inputs.payloads_of(body, kind, is_named=named in ("", "1", "true"))
+        payloads = inputs.payloads_of(body, kind, is_named=_is_set(request, "named"))
         find = partial(self._session.socket, address, is_awaited=is_awaited, follows=False)
         has_input = bool(body) or payloads[0].body != b"null"
         try:
@@ -276,7 +276,9 @@ class CallHandlers:
 
 def _check_call(control: Control, token: Token, right: Right, call: Call) -> None:
     """Refuse as `check_socket` does; tokens have the present names, and calls those of their time."""
-    place = calls.present_socket(control, call) if token.networks else (call.network, call.socket)
+    place = call.network, call.socket
+    if token.networks:
+        place = renamed_queues.present_sockets(control, [call])[call.id]
     check_socket(token, right, *place)
 
 

@@ -94,7 +94,8 @@ def test_comments_respect_locks_and_are_in_the_history(ana: Control, bo: Control
 
 def record(control: Control, name: str, offset: timedelta) -> None:
     outcome = stores.finished_commit(name)
-    call = structs.replace(outcome.call, finished_at=control.clock.now() + offset)
+    at = control.clock.now() + offset
+    call = structs.replace(outcome.call, received_at=at, finished_at=at)
     control.store.traffic.recorder.commit([structs.replace(outcome, call=call)])
 
 

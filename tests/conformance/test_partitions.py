@@ -309,6 +309,15 @@ def test_the_calls_of_a_missing_socket_stay_held_unless_it_was_renamed(store, is
         assert line.take() == "a1"
 
 
+def test_a_retry_leaves_a_shared_limit_of_a_missing_socket_after_its_backoff(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", concurrency=1, name="shared"))
+    line.send("a1 a2")
+    line.end(line.take(), CallStatus.RETRYING)
+    line.send("b1")
+    assert store.traffic.held.tidy_missing(SOCKET, is_renamed=False) == 1
+    assert store.traffic.outbox.unsent_owners([SOCKET]).keys() == {"b1"}
+
+
 def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> None:
     line = Line(store, debounce=Debounce(by="key", wait=5), limit=ONE)
     line.send("a1 a2 b1")

@@ -15,7 +15,7 @@ from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import is_id
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import TERMINAL
 from flowctl.presenters import kinds
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address
@@ -27,8 +27,7 @@ from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.services.queues import backlog, queues
-from flowctl.services.runs.unrecorded_calls import unrecorded_processors
-from flowctl.text.formatting import first_of, plural
+from flowctl.text.formatting import plural
 
 app = command_app()
 
@@ -79,28 +78,12 @@ def wait(
             )
             document: dict[str, object] = {}
             if progress:
-                failed, unrecorded = _inspect_run(control, name)
                 document = {
                     "partial": progress.is_partial,
-                    "failed": failed,
-                    "unrecorded": unrecorded,
+                    "failed": progress.failed,
+                    "unrecorded": progress.unrecorded,
                 }
-                if unrecorded:
-                    outcome = outcome.replace(" is done", " has no unfinished recorded call", 1)
-                    outcome += (
-                        f"; it may continue at {first_of(unrecorded)}, whose calls `track` omits"
-                    )
             show_done(session.flags, kind, name, outcome, document)
-
-
-def _inspect_run(control: Control, name: str) -> tuple[int, list[str]]:
-    """Return the number of failed calls of a run, and the processors whose calls could not be awaited."""
-    try:
-        run = calls.run(control, name)
-    except NotFound:  # it ended in its queue
-        return 0, []
-    failed = sum(call.status is CallStatus.FAILED for call in run)
-    return failed, unrecorded_processors(control, run)
 
 
 Probe = Callable[[Control, str, str], waiting.ConditionState]

@@ -56,6 +56,11 @@ def meeting_plugs(changes: Changes, present: NetworkSpec) -> list[PlugSpec]:
     ]
 
 
+def renamed_gathers(changes: Changes) -> list[PlugSpec]:
+    """Return the plugs that gather, and get another name."""
+    return [old for old, _ in _replaced_plugs(changes, moves(changes)) if old.gather]
+
+
 def _waiting_for_all(network: NetworkSpec) -> set[str]:
     return {
         f"{processor.name}.{socket.name}"

@@ -281,14 +281,6 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
     return next((call for call in known if is_outcome(call)), None), _sentence(control, known)
 
 
-def present_socket(control: Control, call: Call) -> tuple[str, str]:
-    """Return the names that the network and the socket of a call have now."""
-    at = call.received_at or call.finished_at or call.sent_at
-    name = control.store.renaming.history().present(f"{call.network}.{call.socket}", at)
-    network, _, socket = name.partition(".")
-    return network, socket
-
-
 def successor_of(control: Control, call: Call) -> Call:
     """Return the call that ran instead of a superseded one, once it has ended; else the call itself."""
     if call.status is CallStatus.SUPERSEDED and call.failure:

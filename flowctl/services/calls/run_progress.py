@@ -29,7 +29,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, queues
 from flowctl.services.waiting import ConditionState
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import first_of, plural
 
 
 class RunProgress:
@@ -49,6 +49,10 @@ class RunProgress:
         """When a call was last seen to run, to be queued, or to get its record."""
         self.is_partial = False
         """Whether the last `check` found that a gather or join continued without a value."""
+        self.failed = 0
+        """The number of failed calls, once the run has ended."""
+        self.unrecorded: list[str] = []
+        """The processors at which the run may continue unseen, once its recorded calls have ended."""
 
     def check(self) -> ConditionState:
         """Return whether all calls of the run have ended, and no further one will be recorded.
@@ -82,8 +86,14 @@ class RunProgress:
             if now - self._active_at < queued.RECORDED_WITHIN:
                 self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
+        return self._end(found, omitted)
+
+    def _end(self, found: Sequence[Call], omitted: Call | None) -> ConditionState:
         unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
+        self.failed = sum(call.status is CallStatus.FAILED for call in found)
+        if self._is_awaited:
+            self.unrecorded = _unrecorded_processors(self._control, found)
         return self._done_state(failure, omitted, _outcome(found))
 
     def _check_consumers(self, names: set[str]) -> None:
@@ -106,8 +116,16 @@ class RunProgress:
     ) -> ConditionState:
         if omitted and omitted.failure:
             outcome = f"partial: {omitted.socket}: {omitted.failure.message}"
-        reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
-        return ConditionState(True, f"run {self._name} is {outcome}{reason}")
+        sentence = f"run {self._name} is {outcome}"
+        if self.unrecorded and outcome == "done":
+            sentence = f"run {self._name} has no unfinished recorded call"
+        if failure:
+            sentence += f"; a call did not run: {failure.type}: {failure.message}"
+        if self.unrecorded:
+            sentence += (
+                f"; it may continue at {first_of(self.unrecorded)}, whose calls `track` omits"
+            )
+        return ConditionState(True, sentence)
 
     def _count_unfinished(self, found: Sequence[Call]) -> int:
         sent: defaultdict[str, list[str]] = defaultdict(list)
@@ -145,6 +163,26 @@ def missing_calls(found: Sequence[Call]) -> int:
     """Return the number of outputs without a record; a retry is not the output of a call."""
     resulted = sum(bool(call.parent and not call.replays) for call in found)
     return sum(call.outputs for call in found) - resulted
+
+
+def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
+    """Return the processors without `track: all` that may have the missing outputs of these calls."""
+    if missing_calls(run) <= 0:
+        return []
+    flows = control.store.flows
+    senders = [call for call in run if call.outputs]
+    places = renamed_queues.present_sockets(control, senders)
+    sources = {(*places[call.id], call.failure is not None) for call in senders}
+    targets = set()
+    for plug in flows.plugs():
+        if (*_source_place(plug), plug.spec.kind is PlugKind.ERROR) in sources:
+            network, socket = target_place(plug.network, plug.spec)
+            targets.add((network, socket.partition(".")[0]))
+    return sorted(
+        processor.name
+        for processor in flows.processors()
+        if (processor.network, processor.name) in targets and processor.spec.track is not Track.ALL
+    )
 
 
 def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, str]]:

@@ -121,7 +121,8 @@ def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tup
     """Return the present network and socket of each call, whose record keeps the names of its time."""
     history, found = control.store.renaming.history(), {}
     for call in calls:
-        name = history.present(f"{call.network}.{call.socket}", call.finished_at)
+        named_at = call.received_at or call.finished_at or call.sent_at
+        name = history.present(f"{call.network}.{call.socket}", named_at)
         network, _, socket = name.partition(".")
         found[call.id] = network, socket
     return found

@@ -128,11 +128,11 @@ class HeldCalls(Repository):
         """Free what the rows of a missing socket occupy; return the number of calls that go back to their queues.
 
         The calls of a removed socket stay held, so that they keep their order if it returns, unless they have
-        places in a limit that other sockets share.
+        places in a limit that other sockets share. Then a partition leaves when the backoff of its retry has ended.
         """
         must_leave = is_renamed or self._shares_limit(socket)
         if must_leave or self._has_stale_rows(socket):
-            return self._tidy(socket, must_leave)
+            return self._tidy(socket, must_leave, keeps_backoff=not is_renamed)
         return 0
 
     @reading
@@ -147,19 +147,23 @@ class HeldCalls(Repository):
         return bool(look_up(self.database, _STALE, [(socket, now)]))
 
     @writing
-    def _tidy(self, socket: str, must_leave: bool) -> int:
+    def _tidy(self, socket: str, must_leave: bool, *, keeps_backoff: bool) -> int:
         database, row = self.database, HeldCallRow
+        now = micros(database.clock.now())
         lock_held(database, [socket])
         own, is_lost = row.socket == socket, row.lease.not_in(leased_ids(database))
         update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
         released = []
         if must_leave:
-            first = select(
-                database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED
-            )
+            leaving = [own, _IS_HELD]
+            if keeps_backoff:
+                is_early = own, row.reason == HoldReason.RETRY, row.due_at > now
+                waiting = row.select(row.limit_partition).where(*is_early)
+                leaving.append(row.limit_partition.not_in(waiting))
+            first = select(database, [row.call_id], *leaving, order=[row.seq], limit=_MOST_RELEASED)
             released = release_held(database, [id_ for (id_,) in first])
         # The others pass their places to the calls of sockets that share the limit, or remember a rate.
-        is_spent = row.reason == ENDED, row.next_start <= micros(database.clock.now())
+        is_spent = row.reason == ENDED, row.next_start <= now
         delete(database, row, own, *is_spent, SQL(IS_LAST))
         return len(released)
 

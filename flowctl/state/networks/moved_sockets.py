@@ -8,12 +8,13 @@ from msgspec import structs
 
 from flowctl.errors import Refused
 from flowctl.model.networks.naming import plug_name
+from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.recipe.changes.diff import Change, Changes
-from flowctl.recipe.changes.renames import meeting_plugs, moves, renames
+from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers, renames
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
-from flowctl.state.db.traffic_tables import SlotRow
+from flowctl.state.db.traffic_tables import CallRow, SlotRow, StreamValueRow
 from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.apply_changes import carry_out
 from flowctl.text.formatting import plural
@@ -25,12 +26,13 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     With `as_of`, added sockets that existed before get the IDs that they had last at that time.
 
     Raises:
-        Refused: values wait in a join for a plug that a move would give another name.
+        Refused: values wait in a join for a plug that would get another name.
     """
     network = changes.network
     moved = moves(changes)
     homes = {name.partition(".")[0] for name in moved.values()}
     first = [change for change in changes.of("processor", "add") if change.name in homes]
+    _protect_streams(database, changes)
     if moved:
         _protect_joins(database, changes)
         name_changes.record_key_scopes(database, network)
@@ -111,4 +113,24 @@ def _protect_joins(database: Database, changes: Changes) -> None:
             raise Refused(
                 f"the move would rename the plug {name}, while {plug.target} holds {plural(waiting, 'value')}",
                 remedy=f'give the plug the `name` "{name}", or wait until `flowctl ls joins` lists none',
+            )
+
+
+def _protect_streams(database: Database, changes: Changes) -> None:
+    """Refuse to rename a gather while a stream may continue: its later values would go into a second list."""
+    for plug in renamed_gathers(changes):
+        unfinished = select(
+            database,
+            [CallRow.id],
+            CallRow.network == changes.network,
+            CallRow.socket == plug.gather,
+            CallRow.status.in_([*ACTIVE, CallStatus.FAILED]),
+            CallRow.id.in_(StreamValueRow.select(StreamValueRow.call_id)),
+            limit=1,
+        )
+        if unfinished:
+            name, call_id = plug_name(plug), unfinished[0][0]
+            raise Refused(
+                f"the plug {name} would get another name, while call {call_id} has yielded only a part of its values",
+                remedy=f'give the plug the `name` "{name}", or wait for that call, or retry or cancel it',
             )
