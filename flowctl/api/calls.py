@@ -42,6 +42,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, sockets
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
+from flowctl.text.approval_links import hide_links_in_chunks
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)
@@ -194,15 +195,19 @@ class CallHandlers:
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
-        return await self._result(answer) if answer else _accepted_response(call_id)
+        if answer is None:
+            return _accepted_response(call_id)
+        return await self._result(answer, is_recorded=True)
 
-    async def _result(self, answer: Answer) -> Response:
+    async def _result(self, answer: Answer, *, is_recorded: bool = False) -> Response:
         """Return a result; a large one is passed on from its store, as a file if it is one."""
         calls.refuse_failed(answer)
         headers, result = {"Flowctl-Call": answer.id}, answer.result or NULL
         if MARK not in result.body:
             return Response(result.body, headers=headers, media_type=result.content_type)
         kind, chunks = await asyncio.to_thread(content, self._session.control, result)
+        if is_recorded:  # as in the record of a small result
+            chunks = hide_links_in_chunks(chunks)
         first = await asyncio.to_thread(next, chunks, b"")  # its errors still decide the status
         return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)
 

@@ -255,14 +255,19 @@ class Schema(Repository):
 
 
 def _statements(migration: str, driver: Driver) -> list[str]:
-    lines = (_FOLDER / migration).read_text().splitlines()
-    text = "\n".join(line for line in lines if not line.startswith("--"))
     words = driver.words | {"fresh": ""}
     words |= {f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")}
     if driver.has_procedures:
         from flowctl.state.db import postgres_commit
 
         words["fresh"] = postgres_commit.procedure({})
-    statements = (Template(part).substitute(words) for part in text.split(";"))
+    return _substituted(_FOLDER / migration, tuple(words.items()))
+
+
+@cache
+def _substituted(migration: Path, words: tuple[tuple[str, str], ...]) -> list[str]:
+    lines = migration.read_text().splitlines()
+    text = "\n".join(line for line in lines if not line.startswith("--"))
+    statements = (Template(part).substitute(dict(words)) for part in text.split(";"))
     # A line for the other database system has become a comment, and Postgres refuses an empty statement.
     return [statement for statement in statements if _COMMENT.sub("", statement).strip()]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from flowctl.regex import lazy_compile
 
 LINK_PREFIX = "fca_"
@@ -33,6 +35,22 @@ def hide_links_in_body(body: bytes) -> bytes:
     if body.find(_MARK) < 0:  # `in` takes four times as long
         return body
     return hide_links(body.decode("latin-1")).encode("latin-1")
+
+
+def hide_links_in_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield a body in parts, without the secret parts of links, also of those that span two parts.
+
+    >>> b"".join(hide_links_in_chunks([b"see /fca_" + b"0" * 20, b"0" * 44 + b" of"]))
+    b'see /fca_*** of'
+    """
+    rest = b""
+    for chunk in chunks:
+        body = rest + chunk
+        end = body[-_LENGTH:].decode("latin-1")
+        cut = len(body) - len(end) + start_of_cut_link(end)
+        rest = body[cut:]
+        yield hide_links_in_body(body[:cut])
+    yield hide_links_in_body(rest)
 
 
 def start_of_cut_link(text: str) -> int:

@@ -32,7 +32,7 @@ from flowctl.planning.stalls import (
     long_calls,
 )
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
+from flowctl.services.queues import waits
 from schedulerd.snapshot import Snapshot
 
 Key = tuple[str, str]

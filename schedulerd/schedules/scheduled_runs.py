@@ -9,7 +9,7 @@ from flowctl.model.cluster.reports import Fire
 from flowctl.services.calls import queued
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
-from flowctl.services.queues import queues
+from flowctl.services.queues import queues, stored_calls
 
 _SHORTEST_PAUSE = 0.2
 _PAUSE_FACTOR = 20
@@ -46,7 +46,7 @@ class ScheduledRun:
         except NotFound:
             pass
         # No record: the call is queued or about to start, or it was purged or is not tracked.
-        unsent = self._control.store.traffic.outbox.unsent_owners([self.fire.socket])
+        unsent = stored_calls.unsent_owners(self._control, [self.fire.socket])
         waiting = queues.count_waiting(self._control, [self.fire.socket], with_delayed=False)
         if self.fire.call_id in unsent or waiting:
             self._queued_at = now

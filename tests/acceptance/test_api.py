@@ -92,6 +92,7 @@ def test_a_request_calls_a_socket(api: Api, web: str) -> None:
     assert (answer.status_code, answer.json()) == (200, 3.5)
     assert api("GET", f"/v1/calls/{answer.headers['flowctl-call']}/result", web).json() == 3.5
     assert api("POST", at("scaled") + "?named", web, json={"scale": 2, "rows": [3]}).json() == 6
+    assert api("POST", at("echo") + "?named=yes", web, json={"scale": 2}).status_code == 400
     assert api("POST", at("echo"), web).json() is None
     binary = {"Content-Type": "application/octet-stream"}
     assert api("POST", at("echo"), web, data=b"\x00\xff", headers=binary).content == b"\x00\xff"

@@ -20,7 +20,7 @@ from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import diff
-from flowctl.services import change_log
+from flowctl.services import change_log, deletions
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
@@ -176,6 +176,27 @@ def test_a_move_does_not_separate_gathered_values(control: Control, shop: str) -
         apply(control.store, apart(shop, gather="tasks.take"))
     apply(control.store, apart(shop, gather="tasks.take", name="tasks.take-tasks.pay"))
     assert [pile.socket for pile in control.store.traffic.joins.piles()] == [f"{shop}.bank.pay"]
+
+
+def test_only_a_socket_that_returns_continues_its_due_times(control: Control, shop: str) -> None:
+    scheduling, socket = control.store.scheduling, f"{shop}.tasks.pay"
+    scheduling.backfill(socket, [control.clock.now()])
+    list(deletions.prepare(control, "processor", f"{shop}/tasks", force=True).carry_out())
+    undo.undo(control)
+    assert [fire.socket for fire in scheduling.waiting_fires()] == [socket]
+    apply(control.store, NetworkSpec(name=shop, processors=(processor("tasks", "take"),)))
+    apply(control.store, together(shop))
+    assert scheduling.waiting_fires() == []
+
+
+def test_a_socket_is_renamed_to_one_that_left_the_same_due_time(
+    control: Control, shop: str
+) -> None:
+    scheduling, now = control.store.scheduling, control.clock.now()
+    for socket in ("tasks.pay", "bank.pay"):
+        scheduling.backfill(f"{shop}.{socket}", [now])
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    assert [fire.socket for fire in scheduling.waiting_fires()] == [f"{shop}.bank.pay"]
 
 
 def test_a_socket_of_other_code_is_a_new_one(control: Control, shop: str) -> None:

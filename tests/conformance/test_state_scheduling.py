@@ -13,10 +13,11 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
-from tests.stores import NOON, call, outgoing
+from tests.stores import NOON, apply, call, outgoing, processor
 
 LATER = NOON + timedelta(days=300)
 
@@ -167,9 +168,13 @@ def test_many_samples_expire_in_batches(store: Store, monkeypatch: pytest.Monkey
 
 def test_each_socket_keeps_its_last_due_time(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 1)
+    processors = processor("parse", "tick"), processor("other", "x")
+    apply(store, NetworkSpec(name="shop", processors=processors))
     fires = [(fire(n), outgoing(f"f{n}")) for n in range(3)]
-    store.scheduling.fire([*fires, (fire(0, "shop.other.x"), outgoing("x"))], term=None)
-    assert store.scheduling.expire(LATER) == 2
+    fires += [(fire(0, f"shop.{name}.x"), outgoing(name)) for name in ("other", "removed")]
+    store.scheduling.fire(fires, term=None)
+    assert store.scheduling.expire(LATER) == 3
+    assert store.scheduling.last_fire("shop.removed.x") is None
     assert store.scheduling.last_fire("shop.parse.tick") == NOON + timedelta(seconds=2)
     assert store.scheduling.last_fire("shop.other.x") == NOON
 

@@ -26,6 +26,7 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, canvases, missing_calls
+from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.run_progress import RunProgress
@@ -346,6 +347,8 @@ def test_a_key_is_free_after_a_purge_and_after_a_cancellation(control: Control) 
     cancellations.cancel(control, cancelled)
     (again,) = calls.send(control, socket, ONE, SendOptions(key="cancelled"))
     assert again != cancelled
+    answer = on_record(control, calls.find(control, cancelled))
+    assert answer.failure.message.endswith(f"its key was sent again as call {again}")
     assert again in [message.id for message in control.broker.peek(WORK)]
 
 

@@ -31,7 +31,7 @@ def test_rare_flows_that_once_broke_a_law(seed):
     assert not outcome.violations, report.failure_text(outcome)
 
 
-@pytest.mark.parametrize("seed", [480, 577, 646])
+@pytest.mark.parametrize("seed", [480, 577, 646, 1470])
 def test_rare_histories_that_once_broke_a_law(seed):
     outcome = histories.simulate(histories.with_operations(draw(seed)))
     assert not outcome.violations, report.failure_text(outcome)

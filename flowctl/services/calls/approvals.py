@@ -27,6 +27,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+from flowctl.services.queues import stored_calls
 from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import one_line, printable
 
@@ -50,10 +51,8 @@ def pending(
 
 
 def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
-    traffic, account = control.store.traffic, control.store.accounts.cached
-    is_visible = not (account and account.hides_payloads)
-    held = traffic.held.calls(query, limit=limit, offset=offset, with_payload=is_visible)
-    decided = traffic.approvals.decisions([call.message.id for call in held])
+    held = stored_calls.held_calls(control, query, limit=limit, offset=offset)
+    decided = control.store.traffic.approvals.decisions([call.message.id for call in held])
     return [call for call in held if call.message.id not in decided]
 
 

@@ -21,7 +21,6 @@ from flowctl.errors import (
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at, unread
-from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
@@ -39,6 +38,7 @@ from flowctl.portable.references import LARGE, MARK, SIGN
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
 from flowctl.services.records import keys
 
 QUEUED = "the call waits in its queue"
@@ -167,7 +167,7 @@ def reuse_key(
         if again := sorted(unrun - cancelled):
             traffic.retries.restore(again, sent_at=made[0].sent_at)
         ran = {call.id: call.status for call in ended if call.id not in unrun}
-        repeats = control.store.timers.find_delayed(socket.queue, ids).union(ran if delay else ())
+        repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
         return KeyCheck(
             [message for message in made if message.id not in repeats],
             [
@@ -328,7 +328,7 @@ def _waiting_sentence(control: Control, call_id: CallId) -> str:
     with suppress(StateDenied):  # callers read no held calls
         if traffic.approvals.decisions([call_id]):
             return "the call has a decision, and waits for the scheduler or a worker"
-        if traffic.held.counts(HeldQuery(ids=[call_id], reason=HoldReason.APPROVAL)):
+        if stored_calls.count_approvals(control, ids=[call_id]):
             return "the call waits for a decision"
     return "the value waits in a join: values of other arguments are missing"
 

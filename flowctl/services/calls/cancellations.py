@@ -22,6 +22,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
 from flowctl.services.records import call_changes
 from flowctl.services.waiting import ConditionState
 
@@ -178,9 +179,8 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
         Refused: it had started, and ended or stored its value in a join before its worker cancelled it.
     """
     call: Call | None = None
-    is_held = control.store.traffic.waits.queue_of(
-        call_id
-    )  # first: its record changes when it leaves
+    # First: its record changes when it leaves the held calls.
+    is_held = bool(stored_calls.held_queue(control, call_id))
     with suppress(NotFound):
         call = control.store.traffic.calls.get(call_id)
     if call and call.status in _TOO_LATE and not (is_held and call.status is CallStatus.WAITING):

@@ -24,6 +24,7 @@ from flowctl.portable.references import MARK
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
+from flowctl.services.queues import stored_calls
 
 _STATUSES = {
     CallStatus.RUNNING: "RUNNING",
@@ -82,7 +83,7 @@ def _recorded_input(control: Control, call_id: str, call: Call | None) -> Value 
     """Return the input of a call that Django did not send, or whose entry has expired during its delay."""
     if call and (given := control.store.traffic.calls.input(call_id)):
         return given
-    timer = control.store.timers.find(call_id)
+    timer = stored_calls.timer_of(control, call_id, with_payload=True)
     return timer.message if timer else None
 
 

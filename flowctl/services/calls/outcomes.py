@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import NotFound
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
@@ -21,7 +22,8 @@ def on_record(control: Control, ended: Call) -> Answer:
         NotFound: it has no result, because it has not ended or results are not recorded.
     """
     ended = calls.successor_of(control, ended)
-    answer = Answer(id=ended.id, socket=ended.socket, status=ended.status, failure=ended.failure)
+    failure = _failure_of(control, ended)
+    answer = Answer(id=ended.id, socket=ended.socket, status=ended.status, failure=failure)
     if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
         return answer
     try:
@@ -29,6 +31,18 @@ def on_record(control: Control, ended: Call) -> Answer:
     except NotFound as error:
         raise _explain_missing(control, ended, error) from error
     return replace(answer, result=found)
+
+
+def _failure_of(control: Control, call: Call) -> Failure | None:
+    """Return the failure of a call; a task that sends a cancelled key again gets the ID of the cancelled call."""
+    if call.status is not CallStatus.CANCELLED or call.failure is None or call.duration:
+        return call.failure
+    latest = control.store.traffic.keys.present(call.network, [call.id])[call.id]
+    if latest == call.id:
+        return call.failure
+    return replace(
+        call.failure, message=f"{call.failure.message}; its key was sent again as call {latest}"
+    )
 
 
 def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFound:
@@ -55,7 +69,7 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             id=call.id,
             socket=call.socket,
             status=call.status,
-            failure=call.failure,
+            failure=_failure_of(control, call),
             result=found,
         )
         for call, found in rows

@@ -29,8 +29,8 @@ from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events, waits
-from flowctl.services.queues import backlog, queues, trash
+from flowctl.services.monitoring import events
+from flowctl.services.queues import backlog, queues, stored_calls, trash, waits
 from flowctl.services.records import tags
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import clock_time, plural
@@ -83,7 +83,7 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
     """Return a call that is held, or that a worker has taken from the held calls."""
     queue = ""
     with suppress(StateDenied):  # an account that may only call
-        queue = control.store.traffic.waits.queue_of(name)
+        queue = stored_calls.held_queue(control, name)
     if not queue:
         return None
     for held in waits.held_calls(control, HeldQuery(ids=[name])):
@@ -97,9 +97,7 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
 
 def _search(control: Control, name: str) -> QueuedCall:
     """Return a call that was neither recorded nor delayed a moment ago."""
-    unsent = None
-    with suppress(StateDenied):  # an account may not be allowed to read payloads
-        unsent = control.store.traffic.outbox.unsent_message(name)
+    unsent = stored_calls.unsent_message(control, name)
     rows = {
         row.name: row for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]
     }
@@ -126,17 +124,17 @@ def _search(control: Control, name: str) -> QueuedCall:
 
 def _timer_of(control: Control, call_id: str) -> Timer | None:
     """Return the timer of a delayed call; its message is empty for users who may not read queues."""
-    timer = control.store.timers.find(call_id, with_payload=False)
+    timer = stored_calls.timer_of(control, call_id)
     if timer is not None:
         with suppress(Denied):
             control.may_read_messages(queues.network_of(timer.queue))
-            return control.store.timers.find(call_id)
+            return stored_calls.timer_of(control, call_id, with_payload=True)
     return timer
 
 
 def delay_of(control: Control, call_id: str) -> str:
     """Return a sentence about a call that is delayed or held; empty if it is not."""
-    timer = control.store.timers.find(call_id, with_payload=False)
+    timer = stored_calls.timer_of(control, call_id)
     if timer is None or is_trash(timer.queue):
         held = waits.held_calls(control, HeldQuery(ids=[call_id]))
         return f"the call is {held_text(held[0], control.clock.now())}" if held else ""

@@ -44,7 +44,7 @@ from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
-from flowctl.services.queues import backlog, queues
+from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -460,12 +460,12 @@ def dead_letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Mes
         return {message.id: message for message in queues.all_messages(control, dead)}
 
     def check() -> waiting.ConditionState:
-        unsent = late & control.store.traffic.outbox.unsent_owners([dead]).keys()
+        unsent = late & stored_calls.unsent_owners(control, [dead]).keys()
         sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
         return waiting.ConditionState(not unsent, sentence, _UNSENT)
 
     # First the outbox: a message that is not there any more is in the queue.
-    late = chosen & control.store.traffic.outbox.unsent_owners([dead]).keys()
+    late = chosen & stored_calls.unsent_owners(control, [dead]).keys()
     letters = read()
     if late := late - letters.keys():
         waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)

@@ -27,7 +27,7 @@ from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, queues
+from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import first_of, plural
 
@@ -132,9 +132,10 @@ class RunProgress:
         for call in found:
             if call.status is CallStatus.QUEUED and call.parent and not call.plug:
                 sent[socket_queue(call.network, *call.socket.split(".", 1))].append(call.id)
-        count, timers = sum(map(self._is_unfinished, found)), self._control.store.timers
+        count = sum(map(self._is_unfinished, found))
         if not self._is_awaited:
-            return count - sum(len(timers.find_delayed(*item)) for item in sent.items())
+            delayed = (stored_calls.find_delayed(self._control, *item) for item in sent.items())
+            return count - sum(map(len, delayed))
         if sent:
             self._check_consumers(set(sent))
         return count
@@ -206,9 +207,9 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, s
 
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
     """Return whether outputs of these calls are in the outbox or held, or the queues contain any message."""
-    if control.store.traffic.waits.holds_run(found[0].run_id):
+    if stored_calls.holds_run(control, found[0].run_id):
         return True
-    owners = set(control.store.traffic.outbox.unsent_owners(names).values())
+    owners = set(stored_calls.unsent_owners(control, names).values())
     if any(call.id in owners for call in found):
         return True
     # Not timers: a call that waits for a retry has a record.

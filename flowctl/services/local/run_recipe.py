@@ -20,7 +20,6 @@ from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
@@ -35,7 +34,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.hosts import local_daemons
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
-from flowctl.services.queues import queues
+from flowctl.services.queues import queues, stored_calls
 from flowctl.system.files import open_atomically
 from flowctl.system.processes import kill_tree
 from flowctl.text import texts
@@ -341,7 +340,7 @@ def read_results(
     failures, _ = control.store.traffic.calls.page(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
-    held = control.store.traffic.held.counts(HeldQuery(run_id=run_id, reason=HoldReason.APPROVAL))
+    held = stored_calls.count_approvals(control, run_id=run_id)
     recorded = control.store.traffic.calls.run(run_id) if count.omitted else []
     return RunResults(
         run_id=run_id,
@@ -349,7 +348,7 @@ def read_results(
         results={name: found for name, found in results.items() if found},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),
-        undecided={found.socket.partition(".")[2]: found.count for found in held},
+        undecided={socket.partition(".")[2]: count for socket, count in held.items()},
         seconds=seconds,
     )
 

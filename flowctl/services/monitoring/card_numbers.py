@@ -19,9 +19,10 @@ from flowctl.planning import rollout_reports
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.monitoring import alerts, flow_graphs, waits
+from flowctl.services.monitoring import alerts, flow_graphs
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
 from flowctl.services.monitoring.folded_graphs import totals
+from flowctl.services.queues import stored_calls, waits
 
 STEP = 5.0
 """Seconds per value of a history."""
@@ -85,9 +86,8 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         flow_graphs.earlier_depths(control, network.name),
         _history(control, queues, now),
     )
-    timers = control.store.timers.counts(
-        p.queue for p in with_queue(topology.plugs) if p.spec.delay
-    )
+    delaying = [plug.queue for plug in with_queue(topology.plugs) if plug.spec.delay]
+    timers = stored_calls.count_delayed(control, delaying)
     by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
     joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
     found = waits.of_sockets(control, topology.sockets, topology.plugs)

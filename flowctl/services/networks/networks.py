@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import Network, Topology
 from flowctl.recipe.changes.diff import diff, differences
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, orphaned_queues, queues
+from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
 from flowctl.text.formatting import plural
 
 
@@ -97,7 +97,7 @@ def delete(
 
 def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:
     """Return the queues that contain messages or will get some, or all of them if the broker is unavailable."""
-    busy = control.store.traffic.outbox.busy_queues(names)
+    busy = stored_calls.busy_queues(control, names)
     try:
         return sorted(busy.union(queues.count_waiting(control, names)))
     except BrokerUnavailable:

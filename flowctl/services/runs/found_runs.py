@@ -17,9 +17,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued, run_progress
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog
+from flowctl.services.queues import backlog, stored_calls, waits
 from flowctl.services.records import tags
 from flowctl.text.formatting import clock_time
 
@@ -180,7 +179,7 @@ def _unrecorded(control: Control, match: Match) -> RunPlace:
     queue, run = f"{match.network}.{match.socket}", CallId(match.run_id)
     queue = renamed_queues.present_names(control, [queue]).get(queue, queue)
     network, _, socket = queue.partition(".")
-    timer = control.store.timers.find(run, with_payload=False)
+    timer = stored_calls.timer_of(control, run)
     if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs

@@ -31,6 +31,7 @@ from flowctl.state.db.rows import (
     update,
     within,
 )
+from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, LeaseRow, SampleRow
 
 KEPT_RUNS = 1000
@@ -241,6 +242,9 @@ class Scheduling(Repository):
             later.socket == FireRow.socket, later.due_at > FireRow.due_at
         )
         gone = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
+        is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue))
+        last_used = fn.COALESCE(FireRow.sent_at, FireRow.waiting_since, FireRow.due_at)
+        gone += delete(self.database, FireRow, is_removed, last_used < micros(before))
         ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):

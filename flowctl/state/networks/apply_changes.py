@@ -44,7 +44,7 @@ from flowctl.state.db.traffic_tables import JournalRow
 from flowctl.state.networks import agent_requests, name_changes
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
-from flowctl.state.networks.removal import forget_sockets, reopen_waits, retire
+from flowctl.state.networks.removal import end_waits, reopen_waits, retire
 
 _PAST = {"add": "added", "update": "updated", "remove": "removed"}
 _SCALING = frozenset({"cpus", "scale", "enabled"})
@@ -217,7 +217,7 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
 def _socket(database: Database, network: str, change: Change) -> None:
     processor = change.name.partition(".")[0]
     if change.action == "remove":
-        forget_sockets(database, network, [change.name])
+        end_waits(database, f"{network}.{change.name}")
         _delete(database, SocketRow, network, change.name)
         return
     spec = cast("SocketSpec", change.after)

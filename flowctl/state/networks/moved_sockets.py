@@ -12,9 +12,9 @@ from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers, renames
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import count, exactly, insert_many, select, update
+from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
-from flowctl.state.db.traffic_tables import CallRow, SlotRow, StreamValueRow
+from flowctl.state.db.traffic_tables import CallRow, FireRow, SlotRow, StreamValueRow
 from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.apply_changes import carry_out
 from flowctl.text.formatting import plural
@@ -52,7 +52,10 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
 
 
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
-    """Record the IDs of new sockets, or return the former ones: tickets of gathers and webhooks contain them."""
+    """Record the IDs of new sockets, or return the former ones: tickets of gathers and webhooks contain them.
+
+    Only a socket that returns continues the due times of its schedule.
+    """
     row, new = SocketIdentityRow, []
     fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope, SocketRow.created_at]
     for name, id_, scope, created_at in select(database, fields, SocketRow.network == network):
@@ -65,6 +68,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
         if former:
             update(database, SocketRow, [SocketRow.id == id_], id=former[0][0])
         else:
+            delete(database, FireRow, FireRow.socket == f"{network}.{name}")
             new.append({"id": id_, "network": network, "key_scope": scope, "at": created_at})
     insert_many(database, row, new)
 

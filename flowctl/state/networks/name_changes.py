@@ -10,13 +10,13 @@ from functools import reduce
 from operator import and_, or_
 from typing import Any
 
-from peewee import Value, fn
+from peewee import SQL, Value, fn
 
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.networks.naming import DEAD
 from flowctl.state.db.database import Database
 from flowctl.state.db.place_locks import HELD, lock_places
-from flowctl.state.db.rows import insert, load, record, select, update
+from flowctl.state.db.rows import delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     CallRow,
@@ -109,6 +109,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         present = SocketRow.select(SocketRow.queue)
         return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
 
+    _delete_common_due_times(database, old, new)
     for table in (SlotRow, GatheringRow, FiringRow, FireRow):
         rename_in(database, table.socket, old, new, *is_of_present(table.socket))
     lock_places(database, [(HELD, old.partition(".")[0])])
@@ -124,6 +125,14 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         reopen_waits(database, socket)
     if is_network:
         rename_in(database, TrashRow.origin, old, new)
+
+
+def _delete_common_due_times(database: Database, old: str, new: str) -> None:
+    """Delete the due times that a removed socket has left under a new name, if the renamed one has them too."""
+    own = FireRow.alias("own")
+    is_same = _renamed(own.socket, old, new) == FireRow.socket, own.due_at == FireRow.due_at
+    common = own.select(SQL("1")).where(_covered(own.socket, old), *is_same)
+    delete(database, FireRow, _covered(FireRow.socket, new), fn.EXISTS(common))
 
 
 def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:

@@ -1,12 +1,12 @@
 """Deletes objects together with everything that refers to them.
 
 Rows with foreign keys are deleted by cascades of the database. This module handles the rest. Waiting
-messages are never deleted here: they continue if their socket returns.
+messages and the due times of schedules are never deleted here: they continue if their socket returns.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from peewee import SQL, fn
@@ -61,14 +61,6 @@ _IN_NETWORK: tuple[Any, ...] = (
     DeploymentRow,
     WorkerRow,
 )
-
-
-def forget_sockets(database: Database, network: str, names: Iterable[str]) -> None:
-    """End the calls whose values wait at these sockets, and delete their due times."""
-    for name in names:
-        socket = f"{network}.{name}"
-        end_waits(database, socket)
-        delete(database, FireRow, FireRow.socket == socket)
 
 
 def end_waits(database: Database, socket: str) -> None:
@@ -132,7 +124,8 @@ def remove_if_idle(database: Database, network: str, processor: str) -> bool:
     where.append(ProcessorRow.requested_status == Desired.REMOVED)
     if not delete(database, ProcessorRow, *where):
         return False
-    forget_sockets(database, network, names)
+    for name in names:
+        end_waits(database, f"{network}.{name}")
     remove_lock(database, network, processor)
     record(database, "processor", processor, "removed", network=network)
     return True
@@ -143,8 +136,8 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
     counts = {
         table_name(table): count(database, table, table.network == name) for table in _IN_NETWORK
     }
-    sockets = select(database, [SocketRow.name], SocketRow.network == name)
-    forget_sockets(database, name, [socket for (socket,) in sockets])
+    for (socket,) in select(database, [SocketRow.queue], SocketRow.network == name):
+        end_waits(database, socket)
     if purge:
         counts |= _purge(database, name)
     counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)
@@ -154,7 +147,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 def _purge(database: Database, network: str) -> dict[str, int]:
     """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
     delete(database, SlotRow, _inside(SlotRow.socket, network), SQL(f"NOT {IS_LEFT}"))
-    for table in (GatheringRow, FiringRow):
+    for table in (GatheringRow, FiringRow, FireRow):
         delete(database, table, _inside(table.socket, network))
     calls = CallRow.select(CallRow.id).where(CallRow.network == network)
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))

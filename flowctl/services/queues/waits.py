@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from functools import partial
 
 from msgspec import structs
 
@@ -20,6 +19,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import joins
 from flowctl.services.networks import sockets as socket_records
 from flowctl.services.object_names import scope
+from flowctl.services.queues import stored_calls
 from flowctl.text.formatting import age, clock_time, one_line
 
 GROUPS = 5
@@ -107,15 +107,10 @@ def find(control: Control, name: str, *, groups: int) -> Wait:
     return max(chosen, key=lambda wait: wait.count)
 
 
-def held_calls(
-    control: Control,
-    query: HeldQuery,
-) -> list[HeldCall]:
-    """Return held calls; without their payloads and partitions if these are hidden, and none to accounts that only call."""
-    read = partial(control.store.traffic.held.calls, query, limit=_MOST_EXPLAINED)
-    for with_payload in (True, False):
-        with suppress(StateDenied):
-            return read(with_payload=with_payload)
+def held_calls(control: Control, query: HeldQuery) -> list[HeldCall]:
+    """Return as many held calls as are explained at once; none to accounts that only call."""
+    with suppress(StateDenied):
+        return stored_calls.held_calls(control, query, limit=_MOST_EXPLAINED)
     return []
 
 
@@ -151,9 +146,12 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
         network, _, name = place.partition(".")
         socket = store.flows.socket(name, network)
         for row in joins.with_keys(control, socket, [key]):
-            field = f" with {socket.spec.join.field} {one_line(row.key, 40)}" * (row.key != key)
-            timeout = f"; timeout {age(row.times_out_at, now)}" * bool(row.times_out_at)
-            found[call_id] = f"waits for {' and '.join(row.missing) or 'a value'}{field}{timeout}"
+            text = f"waits for {' and '.join(row.missing) or 'a value'}"
+            if row.key != key:
+                text += f" with {socket.spec.join.field} {one_line(row.key, 40)}"
+            if row.times_out_at:
+                text += f"; timeout {age(row.times_out_at, now)}"
+            found[call_id] = text
     return found
 
 

@@ -1,0 +1,78 @@
+"""The backlog of single calls and runs, as far as the database has it: timers, held calls and the outbox.
+
+These reads use indexes and need no broker, so they suit callers that poll.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+
+from flowctl.errors import StateDenied
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.messages import Outgoing, Timer
+from flowctl.services.control import Control
+
+
+def timer_of(control: Control, call_id: str, *, with_payload: bool = False) -> Timer | None:
+    """Return the timer of a delayed call, also one in the trash."""
+    return control.store.timers.find(call_id, with_payload=with_payload)
+
+
+def find_delayed(control: Control, queue: str, ids: Iterable[str]) -> set[str]:
+    """Return the calls among `ids` that have a timer for a queue."""
+    return control.store.timers.find_delayed(queue, ids)
+
+
+def count_delayed(control: Control, queues: Iterable[str]) -> dict[str, int]:
+    """Return the number of timers of each of these queues that has any."""
+    return control.store.timers.counts(queues)
+
+
+def held_calls(
+    control: Control, query: HeldQuery, *, limit: int, offset: int = 0
+) -> list[HeldCall]:
+    """Return held calls, oldest first; without their payloads and partitions if these are hidden.
+
+    Raises:
+        StateDenied: the account may only call.
+    """
+    read = control.store.traffic.held.calls
+    with suppress(StateDenied):
+        return read(query, limit=limit, offset=offset)
+    return read(query, limit=limit, offset=offset, with_payload=False)
+
+
+def count_approvals(
+    control: Control, *, ids: Collection[str] | None = None, run_id: str = ""
+) -> dict[str, int]:
+    """Return how many of some calls, or of the calls of a run, wait for a decision at each socket."""
+    query = HeldQuery(ids=ids, run_id=run_id, reason=HoldReason.APPROVAL)
+    return {found.socket: found.count for found in control.store.traffic.held.counts(query)}
+
+
+def held_queue(control: Control, call_id: str) -> str:
+    """Return the queue of a call that is held, or that a worker has taken from the held calls; else empty."""
+    return control.store.traffic.waits.queue_of(call_id)
+
+
+def holds_run(control: Control, run_id: str) -> bool:
+    """Return whether a call that a run has sent is held, or was taken from the held calls."""
+    return control.store.traffic.waits.holds_run(run_id)
+
+
+def unsent_message(control: Control, call_id: str) -> Outgoing | None:
+    """Return the message of a call if the broker has not confirmed it, and the account may read payloads."""
+    with suppress(StateDenied):
+        return control.store.traffic.outbox.unsent_message(call_id)
+    return None
+
+
+def unsent_owners(control: Control, queues: Collection[str]) -> dict[str, str]:
+    """Return the call that sends each unconfirmed message for these queues, by the ID of the message."""
+    return control.store.traffic.outbox.unsent_owners(queues)
+
+
+def busy_queues(control: Control, queues: Collection[str]) -> set[str]:
+    """Return the queues for which a message is unconfirmed, or is claimed by a long call."""
+    return control.store.traffic.outbox.busy_queues(queues)
