@@ -146,7 +146,7 @@ class Flow:
         ...     flow.waits()
         []
         """
-        from flowctl.services.queues import waits  # its imports take time
+        from flowctl.services.monitoring import waits  # its imports take time
 
         return waits.list_waits(self._session.control, processor=processor)
 

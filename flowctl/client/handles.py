@@ -295,7 +295,7 @@ class Handle(Generic[T_co]):
             NotFound: no call of the run is recorded yet.
         """
         from flowctl.services.calls import queued
-        from flowctl.services.queues import waits
+        from flowctl.services.monitoring import waits
         from flowctl.services.records import tags  # their imports take time
 
         control = self._session.control

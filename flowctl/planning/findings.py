@@ -52,7 +52,7 @@ NO_SCHEDULER = Finding(
 NO_AGENT = Finding(
     "agents",
     Severity.ERROR,
-    "no running agent: no calls can be executed",
+    "no running agent: no workers are started or restarted",
     "flowctl up, or start agentd on a host",
 )
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from datetime import datetime
 from math import inf
+from typing import TypeVar
 
 from msgspec import Struct
 
@@ -12,6 +13,8 @@ from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus
 from flowctl.text.formatting import age, duration, plural
+
+T = TypeVar("T")
 
 FACTOR = 3
 """How many times longer than the longest of its task a call may run."""
@@ -42,6 +45,8 @@ class DueWork(Struct, frozen=True, kw_only=True):
     """Calls that wait for a limit, whose place a running call may hold."""
     still: float = 0.0
     """Seconds for which calls have waited and none has ended."""
+    is_in_full_cycle: bool = False
+    """Whether it waits for a full queue in a cycle of processors that all do, so that none will make room."""
     recorded: Sequence[LongCall] = ()
     """Running calls that only their records show: they began before a renaming or a move, in a former worker."""
 
@@ -119,10 +124,22 @@ def _timeout(processor: Processor, call: LongCall) -> float:
 def _pause(processor: Processor) -> float:
     """Return the seconds for which rate limits and batches may delay all calls."""
     sockets = processor.spec.sockets
-    rates = filter(None, (processor.spec.rate, *(socket.rate for socket in sockets)))
+    limits = (socket.limit.rate for socket in sockets if socket.limit)
+    rates = filter(None, (processor.spec.rate, *(socket.rate for socket in sockets), *limits))
     gaps = [rate.per / min(1.0, rate.calls) for rate in rates]
     waits = [socket.batch.wait for socket in sockets if socket.batch]
     return max(gaps, default=0.0) + max(waits, default=0.0)
+
+
+def in_cycles(ways: Collection[tuple[T, T]]) -> set[T]:
+    """Return the nodes from which ways lead into a cycle, and which a way from a cycle reaches.
+
+    >>> sorted(in_cycles([(0, 1), (1, 2), (2, 1), (2, 3)]))
+    [1, 2]
+    """
+    inner = {source for source, _ in ways} & {target for _, target in ways}
+    kept = [way for way in ways if inner.issuperset(way)]
+    return inner if len(kept) == len(ways) else in_cycles(kept)
 
 
 def is_excused(worker: Worker) -> bool:

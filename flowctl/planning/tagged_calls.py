@@ -10,8 +10,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.tags import Selector, Tag, split_term
-from flowctl.model.states import TERMINAL
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.derived_ids import is_keyed_id
 from flowctl.text.formatting import plural
 
@@ -45,13 +46,47 @@ def other_keys(calls: Iterable[Call], selected: Collection[str]) -> list[str]:
     return [f"{plural(count, 'call')} with another key"] if count else []
 
 
+def other_calls(calls: Sequence[Call], selected: Collection[str]) -> list[str]:
+    """Return a phrase for the calls of a run that are not selected and have not ended, if there are any."""
+    others = [call for call in calls if call.id not in selected]
+    count = sum(map(may_run, others)) + unrecorded_outputs(calls, {call.id for call in others})
+    return [f"{plural(count, 'other call')} of run {calls[0].run_id}"] if count else []
+
+
+def may_run(call: Call) -> bool:
+    """Return whether a call is open, or ended only until its socket returns."""
+    is_left = call.is_unrun and call.failure is not None and call.failure.type == REMOVED
+    return is_left or call.status not in TERMINAL
+
+
+def gathering_calls(calls: Sequence[Call], generators: Mapping[str, str]) -> dict[str, str]:
+    """Return the call of the generator for each call that got a whole list; `generators` has their sockets by plug."""
+    by_id = {str(call.id): call for call in calls}
+    found: dict[str, str] = {}
+    for call in calls:
+        if call.plug not in generators or call.status in (CallStatus.WAITING, CallStatus.JOINED):
+            continue
+        ancestor = by_id.get(call.parent)
+        while ancestor and ancestor.socket != generators[call.plug]:
+            ancestor = by_id.get(ancestor.parent)
+        if ancestor:
+            found[call.id] = ancestor.id
+    return found
+
+
 def with_descendants(
-    ids: Iterable[str], calls: Sequence[Call], joined: Mapping[str, str]
+    ids: Iterable[str],
+    calls: Sequence[Call],
+    joined: Mapping[str, str],
+    gathering: Mapping[str, str],
 ) -> set[str]:
-    """Return calls with all that result from them; `joined` has the call that received each value in a join."""
+    """Return calls with all that result from them; `joined` has the call that received each value in a join.
+
+    The `gathering_calls` result from their generator, and not from the value that happened to arrive last.
+    """
     later = defaultdict[str, list[str]](list)
     for call in calls:
-        later[call.replays or call.parent].append(call.id)
+        later[call.replays or gathering.get(call.id, call.parent)].append(call.id)
     for value, receiver in joined.items():
         later[value].append(receiver)
     found = set(ids)

@@ -98,7 +98,7 @@ def _socket(control: Control, name: str) -> Sheet:
 def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
     from flowctl.render.calls.waits import waits
-    from flowctl.services.queues.waits import of_sockets
+    from flowctl.services.monitoring.waits import of_sockets
 
     found = of_sockets(control, own, plugs.list_plugs(control, own[0].network)) if own else []
     return [("Waits", waits(found, control.clock.now()))] if found else []

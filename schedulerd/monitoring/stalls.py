@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from math import inf
@@ -28,11 +28,12 @@ from flowctl.planning.stalls import (
     DueWork,
     Stall,
     find_stall,
+    in_cycles,
     is_excused,
     long_calls,
 )
 from flowctl.services.control import Control
-from flowctl.services.queues import waits
+from flowctl.services.monitoring import waits
 from schedulerd.snapshot import Snapshot
 
 Key = tuple[str, str]
@@ -110,6 +111,7 @@ class StallMeter:
     def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
         """Yield the work of the processors that have some, and should do it."""
         workers, depths = _reporting_workers(seen), _depths(seen)
+        in_full_cycle = _full_cycles(seen, workers)
         for processor in seen.fleet.processors:
             key = processor.network, processor.name
             has_calls = bool(long_calls(workers[key]))
@@ -126,6 +128,7 @@ class StallMeter:
                 waiting=_count_waiting(processor, workers[key], depths[key])
                 + held[HoldReason.FAIR],
                 limited=held[HoldReason.LIMIT],
+                is_in_full_cycle=key in in_full_cycle,
             )
 
     def _held_calls(self, seen: Snapshot, key: Key) -> Counter[str]:
@@ -147,8 +150,15 @@ class StallMeter:
             self._longest_at = moment
         key = network, call.socket
         if key not in self._longest:
-            self._longest[key] = self._control.store.call_samples.longest(*key)
+            self._longest[key] = self._read_longest(f"{network}.{call.socket}")
         return self._longest[key]
+
+    def _read_longest(self, name: str) -> float | None:
+        """Return the seconds of the longest successful call of a socket, also under its former names."""
+        store = self._control.store
+        names = {span.name for span in store.renaming.history().spans(name)}
+        found = (store.call_samples.longest(*own.split(".", 1)) for own in names)
+        return max((seconds for seconds in found if seconds is not None), default=None)
 
 
 def _subject(processor: Processor) -> Subject:
@@ -167,8 +177,21 @@ def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -
         return _Look(ended, calls, now - stalled_for)
     # Messages also leave without a call, for joins and approvals.
     is_draining = calls < before.calls and not long_calls(work.workers)
-    has_moved = ended - before.ended or is_draining or any(map(is_excused, work.workers))
+    has_excuse = any(map(is_excused, work.workers)) and not work.is_in_full_cycle
+    has_moved = ended - before.ended or is_draining or has_excuse
     return _Look(ended, calls, now if has_moved else before.moved_at)
+
+
+def _full_cycles(seen: Snapshot, workers: Mapping[Key, Sequence[Worker]]) -> set[Key]:
+    """Return the processors that wait for full queues of each other."""
+    waiting = {key for key, own in workers.items() if any(map(is_excused, own))}
+    ways = []
+    for plug in seen.model.plugs if waiting else ():
+        source = plug.network, plug.spec.source.partition(".")[0]
+        target = seen.model.consumers.get(plug.queue)
+        if target and plug.spec.queue.max_length and {source, target} <= waiting:
+            ways.append((source, target))
+    return in_cycles(ways)
 
 
 def _stalled_for(active: Iterable[Alert], now: datetime) -> dict[Key, float]:

@@ -86,6 +86,13 @@ def at(socket: str, network: str = "shop") -> str:
     return f"/v1/networks/{network}/sockets/price.{socket}"
 
 
+def test_the_record_of_a_large_result_has_no_link(api: Api, web: str) -> None:
+    page = "x" * 1_100_000 + "/approve/fca_"
+    answer = api("POST", at("echo"), web, json=page + "0" * 64)
+    recorded = api("GET", f"/v1/calls/{answer.headers['flowctl-call']}/result", web)
+    assert recorded.json() == page + "***"
+
+
 @pytest.mark.quick
 def test_a_request_calls_a_socket(api: Api, web: str) -> None:
     answer = api("POST", at("scaled"), web, json=[1, 2.5])

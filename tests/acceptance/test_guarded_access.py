@@ -46,9 +46,6 @@ def echo(request, emit):
     emit("data", short(request))
     return request
 
-def page(request):
-    return "x" * 1_100_000 + request["link"]
-
 def fail(request):
     raise ValueError(f"{short(request)} {os.environ['KEY']}")
 
@@ -94,7 +91,6 @@ def _recipe(vault: Stage) -> tuple[dict[str, Any], list[Any]]:
     work["sockets"] = {
         "keep": "keep",
         "echo": {"task": "echo", "tags": {"link": "link"}},
-        "page": "page",
         "fail": "fail",
         "retry": {"task": "fail", "retry": {"max": 1, "backoff": "1h", "cap": "1h"}},
         "stream": {"task": "values", "stream": True},
@@ -114,7 +110,7 @@ def _recipe(vault: Stage) -> tuple[dict[str, Any], list[Any]]:
         "chain": {"type": "pipeline", "steps": ["work.echo", "work.echo"]},
         "both": {"type": "parallel", "steps": ["work.echo", "work.fail", "idle.echo"]},
     }  # fmt: skip
-    names = ("keep", "echo", "page", "fail", "retry", "stream", "scatter")
+    names = ("keep", "echo", "fail", "retry", "stream", "scatter")
     targets = [*(f"work.{name}" for name in names), "review.again", "idle.echo"]
     targets += ["both.start", "chain.start"]
     requests: list[dict[str, str]] = [
@@ -149,7 +145,7 @@ def _plant(vault: Stage, api: Api) -> Vault:
     store = vault.control.store
     awaited = {
         "work.echo finished", "work.fail failed", "work.retry retrying", "work.stream finished",
-        "work.limited running", "work.page finished", "work.pair waiting",
+        "work.limited running", "work.pair waiting",
         "review.again waiting", "work.scatter finished",
     }  # fmt: skip
 

@@ -8,16 +8,17 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from agentd.worker.call.sent_calls import Send, sent_calls
 from flowctl.config.settings import load
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
-from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.joining import FIELD_KEY, Arrival, Slot
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Source, SourceKind
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, QueueLimits, Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log, deletions
@@ -25,6 +26,7 @@ from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
 from flowctl.services.queues import queues
+from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_pages
 from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
@@ -78,7 +80,7 @@ def record(control: Control, name: str, address: str, **fields: object) -> None:
     network, _, socket = address.partition("/")
     done = stores.finished_commit(
         name, run_id=RunId(name), network=network, socket=socket,
-        finished_at=control.clock.now(), **fields,
+        received_at=control.clock.now(), finished_at=control.clock.now(), **fields,
     )  # fmt: skip
     control.store.traffic.recorder.commit([done])
 
@@ -103,7 +105,8 @@ def test_keys_and_senders_follow_each_new_name(control: Control, shop: str) -> N
         assert send(control, f"{network}/till.pay") == first
     for former in f"{shop}/tasks.pay", f"{shop}/bank.pay", f"{shop}/bank", "tasks.pay":
         assert send(control, former) == first
-    assert waiting(control, f"{shop}x.till.pay") == [first] * 7
+    assert send(control, f"{shop}x/tasks.pay") == first
+    assert waiting(control, f"{shop}x.till.pay") == [first] * 8
     assert sockets.find(control, f"{shop}x/till.pay").id == address
     assert first in [call.id for call in control.store.tags.keyed_calls("k")]
 
@@ -206,6 +209,104 @@ def test_a_socket_of_other_code_is_a_new_one(control: Control, shop: str) -> Non
     assert sockets.find(control, f"{shop}/bank.pay").id != address
     with pytest.raises(NotFound):
         send(control, f"{shop}/tasks.pay")
+
+
+def test_a_socket_with_inline_code_moves(control: Control, shop: str) -> None:
+    def inline(name: str) -> NetworkSpec:
+        source = Source(kind=SourceKind.CODE, module=name, code="def pay(x): pass")
+        return NetworkSpec(name=shop, processors=(processor(name, "pay", source=source),))
+
+    apply(control.store, inline("first"))
+    sent = send(control, f"{shop}/first.pay")
+    apply(control.store, inline("second"))
+    assert send(control, f"{shop}/second.pay") == sent
+
+
+def test_a_dead_letter_does_not_return_to_the_new_owner_of_a_name(
+    control: Control, shop: str
+) -> None:
+    renaming.rename_network(control, shop, f"{shop}x")
+    apply(control.store, together(shop))
+    find = origin_finder(control, f"{shop}x.tasks.pay")
+    for name in ("tasks.pay", "tasks.take-tasks.pay"):
+        assert find(f"{shop}.{name}") == f"{shop}x.{name}"
+
+
+def test_the_new_owner_of_a_name_neither_lists_nor_purges_former_calls(
+    control: Control, shop: str
+) -> None:
+    join(control, shop)
+    record(control, CallId("done"), f"{shop}/tasks.pay")
+    renaming.rename_network(control, shop, f"{shop}x")
+    apply(control.store, together(shop))
+    assert control.store.traffic.calls.page(CallFilter(network=shop))[0] == []
+    control.store.flows.delete_network(shop, purge=True)
+    kept, _ = control.store.traffic.calls.page(CallFilter(network=f"{shop}x"))
+    assert {call.id for call in kept} == {"value", "done"}
+    control.store.flows.delete_network(f"{shop}x", purge=True)
+    with pytest.raises(NotFound):
+        calls.find(control, "done")
+
+
+def test_a_name_is_not_reused_while_a_call_runs_under_it(control: Control, shop: str) -> None:
+    fields = {"network": shop, "socket": "tasks.take", "finished_at": None}
+    control.store.traffic.recorder.begin([stores.call("long", status=CallStatus.RUNNING, **fields)])
+    renaming.rename_network(control, shop, f"{shop}x")
+    with pytest.raises(Refused, match="whose call long still runs"):
+        apply(control.store, together(shop))
+    record(control, CallId("long"), f"{shop}/tasks.take")
+    apply(control.store, together(shop))
+
+
+def test_all_delayed_messages_follow_to_a_short_queue(control: Control, shop: str) -> None:
+    plug = PlugSpec(
+        source="tasks.take", target="tasks.pay", name="short", queue=QueueLimits(max_length=2)
+    )
+    apply(control.store, structs.replace(together(shop), plugs=(plug,)))
+    messages = [structs.replace(outgoing(f"m{n}", f"{shop}.short"), delay=3600) for n in range(9)]
+    control.store.timers.add(messages)
+    renaming.rename_network(control, shop, f"{shop}x")
+    assert control.store.timers.counts([f"{shop}x.short"]) == {f"{shop}x.short": 9}
+
+
+def test_a_new_network_has_no_latest_value_of_a_deleted_one(control: Control, shop: str) -> None:
+    slot = Slot(socket=f"{shop}.tasks.pay", key="", argument="a", message=stores.message("value"))
+    call = stores.call(
+        "value", network=shop, socket="tasks.pay", status=CallStatus.WAITING, finished_at=None
+    )
+    assert control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="latest", needs=("a",))]
+    )["value"]
+    record(control, CallId("value"), f"{shop}/tasks.pay")
+    networks.delete(control, shop)
+    assert len(control.store.dump()["slot"]) == 1
+    apply(control.store, together(shop))
+    assert control.store.dump()["slot"] == []
+
+
+def test_a_value_that_was_cancelled_at_a_removed_socket_does_not_return(
+    control: Control, shop: str
+) -> None:
+    value = CallId(new_id())
+    slot = Slot(
+        socket=f"{shop}.tasks.pay", key=f"{FIELD_KEY}1", argument="a", message=stores.message(value)
+    )
+    call = stores.call(
+        value,
+        network=shop,
+        socket="tasks.pay",
+        status=CallStatus.WAITING,
+        finished_at=None,
+        started_at=None,
+    )
+    control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
+    )
+    networks.delete(control, shop, force=True)
+    removal = change_log.history(control, limit=1)[0]
+    cancellations.cancel(control, value)
+    undo.undo(control, removal.id)
+    assert (calls.find(control, value).status, control.store.dump()["slot"]) == ("cancelled", [])
 
 
 def test_functions_send_to_former_names(control: Control, shop: str) -> None:

@@ -108,6 +108,7 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
 
 @pytest.mark.quick
 def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
+    apply(store, NetworkSpec(name="shop", processors=(processor("parse", "tick"),)))
     scheduling, first = store.scheduling, fire(1)
     scheduling.backfill(first.socket, [first.due_at, fire(2).due_at])
     assert scheduling.expire(LATER) == 0

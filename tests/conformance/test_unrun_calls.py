@@ -16,6 +16,7 @@ from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound, Refused, TimedOut
+from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
 from flowctl.model.calls.joining import Arrival, Slot, collected
@@ -347,7 +348,14 @@ def test_a_key_is_free_after_a_purge_and_after_a_cancellation(control: Control) 
     cancellations.cancel(control, cancelled)
     (again,) = calls.send(control, socket, ONE, SendOptions(key="cancelled"))
     assert again != cancelled
-    answer = on_record(control, calls.find(control, cancelled))
+    ended = stores.call(
+        cancelled,
+        network=socket.network,
+        status=CallStatus.CANCELLED,
+        duration=None,
+        failure=BY_USER,
+    )
+    answer = on_record(control, ended)
     assert answer.failure.message.endswith(f"its key was sent again as call {again}")
     assert again in [message.id for message in control.broker.peek(WORK)]
 

@@ -44,11 +44,11 @@ def with_operations(flow: Flow, names: tuple[str, ...] = operations.NAMES) -> Fl
 
 def simulate(flow: Flow) -> Outcome:
     """Run a flow with its operations."""
-    with patch.object(local_control, "MemoryBroker", _AdministeredBroker):
+    with patch.object(local_control, "MemoryBroker", AdministeredBroker):
         return local.run_once(flow, flow.seed, _InterruptedRuntime)
 
 
-class _AdministeredBroker(MemoryBroker):
+class AdministeredBroker(MemoryBroker):
     """With the methods that only operations on a cluster need."""
 
     def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:

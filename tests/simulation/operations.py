@@ -13,7 +13,7 @@ from flowctl.errors import RecipeError, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.cluster.retention import Age
-from flowctl.model.networks.flow import OnFailure
+from flowctl.model.networks.flow import JoinMode, OnFailure
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import deletions
@@ -145,9 +145,13 @@ class Operations:
         """Delete the network with --force, and undo that."""
         self._delete("network", HOME)
 
-    def _delete(self, kind: str, name: str) -> None:
+    def _delete(self, kind: str, name: str, *, purge: bool = False) -> None:
         with suppress(Refused, RecipeError):  # a canvas, a gather or another network needs it
-            list(deletions.prepare(self._user(), kind, name, force=True).carry_out())
+            list(
+                deletions.prepare(
+                    self._user(), kind, name, force=not purge, purge=purge
+                ).carry_out()
+            )
             self._undo()
             self._stage.restart_workers()
 
@@ -157,6 +161,14 @@ class Operations:
         if names := [name for name in self._filled_queues(control) if self._waits_for_undo(name)]:
             queues.purge(control, self._random.choice(names))
             self._undo()
+
+    def purge_processor(self) -> None:
+        """Delete a processor with --purge, and undo that."""
+        control = self._user()
+        modes = {socket.spec.join.mode for socket in control.store.flows.sockets()}
+        has_used_values = JoinMode.LATEST in modes  # a purge deletes them for good
+        if not has_used_values and all(map(self._waits_for_undo, self._filled_queues(control))):
+            self._delete("processor", f"{HOME}/{self._processor()}", purge=True)
 
     def _waits_for_undo(self, queue: str) -> bool:
         """Return whether nothing follows from a purge, which is a failure, before its undo retries it.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation import histories, local, report
+from tests.simulation import histories, local, operations, report
 from tests.simulation.grammar import draw
 
 SEEDS_PER_TEST = 25
@@ -31,7 +31,8 @@ def test_rare_flows_that_once_broke_a_law(seed):
     assert not outcome.violations, report.failure_text(outcome)
 
 
-@pytest.mark.parametrize("seed", [480, 577, 646, 1470])
+@pytest.mark.parametrize("seed", [480, 577, 646, 1470, 1718])
 def test_rare_histories_that_once_broke_a_law(seed):
-    outcome = histories.simulate(histories.with_operations(draw(seed)))
+    names = operations.NAMES[: operations.NAMES.index("purge") + 1]  # as when they were found
+    outcome = histories.simulate(histories.with_operations(draw(seed), names))
     assert not outcome.violations, report.failure_text(outcome)

@@ -33,7 +33,14 @@ from flowctl.model.calls.joining import (
     tickets_of_values,
 )
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.tickets import ABSENT, Tickets, is_lost, late_ticket, needs_all
+from flowctl.model.calls.tickets import (
+    ABSENT,
+    Tickets,
+    is_gathered_value,
+    is_lost,
+    late_ticket,
+    needs_all,
+)
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Argument, JoinMode
@@ -45,6 +52,8 @@ def is_join(item: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argu
     message = item.message
     if message.content_type == ABSENT:
         return _own_ticket(item, arguments_of(item)) is not None
+    if item.route.inbound is None and is_gathered_value(message):
+        return True  # it fails there
     if item.route.socket.spec.join.field:
         return message.content_type not in (ARGUMENTS, BOUND)  # complete arguments need no join
     if item.route.inbound is None:
@@ -76,6 +85,10 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         Malformed: the call does not belong to what the plug gathers, there is no such argument, or
             the value lacks the field by which it is joined.
     """
+    if item.route.inbound is None and is_gathered_value(item.message):
+        raise Malformed(
+            f"it is one value of a list, and no plug gathers that list into {item.route.socket.name}"
+        )
     if found := _own_ticket(item, arguments):
         return _collected_arrival(item, *found, arguments)
     if gathers := _gathers(item):

@@ -7,6 +7,7 @@ therefore only renames files into and out of that folder, and works on them in `
 from __future__ import annotations
 
 import json
+import logging
 import os
 import shutil
 import stat
@@ -21,13 +22,16 @@ from agentd.worker.commit.value_checksums import file_checksum
 from flowctl.errors import Malformed, NotFound, TooLarge
 from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
-from flowctl.model.calls.values import JSON, MAX_RESULT
+from flowctl.model.calls.values import JSON, MAX_RESULT, MAX_SENT
 from flowctl.portable.references import MARK, id_prefix, ids_in, new_value_id, references_in
 from flowctl.portable.value_files import FETCHED, WRITTEN, ValueReader
 from flowctl.portable.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.values import stored_fields, transfers
 from flowctl.services.values.stores import current_store
+from flowctl.text.approval_links import hide_links_in_body
+
+log = logging.getLogger(__name__)
 
 
 class ValueFolder:
@@ -78,6 +82,7 @@ class ValueFolder:
         """Store the files that an executor wrote for these values; others were only passed on."""
         for value_id in ids:
             if path := self._take(f"{value_id}{WRITTEN}"):
+                _warn_of_links(path)
                 url = current_store(self._control)
                 transfers.put(self._control, url, self._network, path, may_link=self._may_link)
                 path.unlink()
@@ -143,6 +148,16 @@ class ValueFolder:
             with suppress(OSError):
                 paths.append((self._shared / name).rename(self._private / new_value_id()))
         return paths
+
+
+def _warn_of_links(path: Path) -> None:
+    """Warn if a value that is small enough to be a mail contains the link of an approval."""
+    if path.stat().st_size <= MAX_SENT and hide_links_in_body(body := path.read_bytes()) != body:
+        log.warning(
+            "the large value %s contains the link of an approval, which accounts with the role viewer"
+            " can read in the store; pass the link beside the large part",
+            path.stem,
+        )
 
 
 def delete(paths: Iterable[Path]) -> None:

@@ -19,6 +19,7 @@ from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
+from flowctl.model.calls.tickets import is_gathered_value
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, derived_id
@@ -115,12 +116,23 @@ class Triage:
             elif route is None:
                 found.unbound.append(delivery.tag)
             else:
+                if route.inbound is None and is_gathered_value(delivery.message):
+                    route = self._gather_route(route, delivery.message)
                 placed[key] = item = active_call_of(delivery, route, received_at)
                 item.delivered = delivered
                 received_at += (
                     _MICROSECOND  # listings keep their order; to read the clock takes longer
                 )
         return found
+
+    def _gather_route(self, direct: CallRoute, value: Message) -> CallRoute:
+        """Return the route for a value of a gather that was moved to the queue of a socket; `direct` if none gathers it."""
+        for route in self.routes.values():
+            plug = route.inbound
+            is_gather = plug and plug.spec.gather and route.socket.name == direct.socket.name
+            if plug and is_gather and plug.name in route.tickets(value).carried:
+                return route
+        return direct
 
     def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:
         """Return the call for a step that was not published; None unless it is new, due and for this worker."""

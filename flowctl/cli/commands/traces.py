@@ -26,7 +26,7 @@ from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.services.calls import queued, replays
 from flowctl.services.control import Control
-from flowctl.services.queues import waits
+from flowctl.services.monitoring import waits
 from flowctl.services.records import call_selectors, tags
 
 app = command_app()

@@ -53,6 +53,13 @@ def is_lost(value: Value) -> bool:
     return value.content_type == ABSENT and value.body == Reason.LOST.value
 
 
+def is_gathered_value(message: Message) -> bool:
+    """Return whether a message was sent over a plug that gathers, and so is only one value of a list."""
+    return bool(message.plug) and any(
+        ticket.collector == message.plug for ticket in message.gathers
+    )
+
+
 def needs_all(gather: Collector) -> bool:
     """Return whether a gather must never run with a part of its values."""
     return gather.on_failure in (OnFailure.WAIT, OnFailure.FAIL)

@@ -86,6 +86,13 @@ class NameHistory:
                 found = name
         return found
 
+    def meanings(self, name: str) -> list[str]:
+        """Return the present names of all objects that have had a name, the latest first."""
+        taken = [
+            change.at for change in self.changes if not change.new and covers(change.old, name)
+        ]
+        return list(dict.fromkeys(self.present(name, at) for at in [None, *reversed(taken)]))
+
     def former(self, names: Iterable[str]) -> dict[str, tuple[str, datetime]]:
         """Return the names that still mean one of these objects, each with the present name and the time of its change."""
         present = set(names)

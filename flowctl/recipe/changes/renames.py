@@ -91,7 +91,8 @@ def _code_of(processor: ProcessorSpec) -> tuple[object, ...]:
     """Return what identifies the code of a processor, apart from its version."""
     source = processor.source
     user = processor.original.user if processor.original else ""
-    place = source.kind, source.url, source.path, source.module, source.application
+    module = "" if source.code else source.module  # inline code is named after its processor
+    place = source.kind, source.url, source.path, module, source.application
     return processor.type, user, *place, source.code, source.command
 
 

@@ -24,6 +24,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
     Failure,
+    Gather,
     Message,
     Outgoing,
     Payload,
@@ -45,6 +46,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
+from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
@@ -481,13 +483,14 @@ def _return_edited(
     may_be_value = letter.plug or call.is_unrun or socket.spec.join.field
     is_value = may_be_value and not control.store.traffic.joins.find_fired([call.id])
     argument = letter.argument if is_value else ""
-    origin = control.store.renaming.history().present(letter.origin)
+    origin = origin_finder(control, socket.queue)(letter.origin)
     has_origin = is_value and origin in queues.model_queue_names(control)
     message = structs.replace(
         letter,
         body=edited.body,
         content_type=edited.content_type if argument else _type_of(control, call, edited),
         argument=argument,
+        gathers=letter.gathers if is_value else _without_own_gather(letter),
         reason="",
         origin="",
         again=True,
@@ -495,6 +498,13 @@ def _return_edited(
     control.store.traffic.retries.reopen([call.id])
     _send(control, socket, message, origin if has_origin else "")
     backlog.forget_letter(control, dead_queue(socket.queue), call.id)
+
+
+def _without_own_gather(letter: Message) -> tuple[Gather, ...]:
+    """Return the tickets of a dead letter whose input is now the whole list of its gather."""
+    return tuple(
+        own for own in letter.gathers if not (letter.plug and own.collector == letter.plug)
+    )
 
 
 def collectors_around(control: Control, socket: Socket) -> list[Collector]:

@@ -19,10 +19,10 @@ from flowctl.planning import rollout_reports
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.monitoring import alerts, flow_graphs
+from flowctl.services.monitoring import alerts, flow_graphs, waits
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
 from flowctl.services.monitoring.folded_graphs import totals
-from flowctl.services.queues import stored_calls, waits
+from flowctl.services.queues import stored_calls
 
 STEP = 5.0
 """Seconds per value of a history."""

@@ -26,7 +26,8 @@ from flowctl.model.states import GONE, AgentStatus, CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, queues, waits
+from flowctl.services.monitoring import waits
+from flowctl.services.queues import backlog, queues
 
 _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
 """The outcomes that are recorded, and therefore counted."""

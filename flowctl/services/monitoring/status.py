@@ -11,8 +11,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, checks
-from flowctl.services.queues import waits
+from flowctl.services.monitoring import blocked_messages, checks, waits
 from flowctl.text.formatting import harmless
 
 

@@ -20,10 +20,9 @@ from flowctl.planning.extension_findings import EXTENSIONS
 from flowctl.planning.health import progress
 from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, checks, queue_rates
+from flowctl.services.monitoring import blocked_messages, checks, queue_rates, waits
 from flowctl.services.monitoring.checks import Observation
 from flowctl.services.networks import edited_files
-from flowctl.services.queues import waits
 from flowctl.text.formatting import first_of, plural
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"

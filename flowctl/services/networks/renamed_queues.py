@@ -138,8 +138,11 @@ def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_
     reach("plug.renamed")
     if depth.ready or depth.delayed or depth.held:
         queues.declare(control, [new])
+        delayed = backlog.move_delayed(control, old, new.name) if new.max_length else 0
+        if delayed and not (depth.ready or depth.held):
+            return delayed
         try:
-            return backlog.move(control, old, new.name, limit=new.max_length)
+            return delayed + backlog.move(control, old, new.name, limit=new.max_length)
         except PublishFailed as error:
             if not error.is_full:
                 raise

@@ -62,6 +62,10 @@ def present_address(control: Control, address: str) -> str:
     inner = name if "." in name else f"{name}."
     former = {f"{item}.{inner}" for item in networks}
     found = {history.present(old) for old in former} - former
+    if network and not found:  # it may have been renamed before its network was
+        spans = history.spans(f"{network}.")
+        earlier = {history.present(span.name + inner, span.until) for span in spans}
+        found = {new for new in earlier if new.startswith(f"{network}.")} - former
     # Without a network, only a new name inside of one tells something.
     found = {new for new in found if network or new.partition(".")[2] != inner}
     return found.pop().removesuffix(".").replace(".", "/", 1) if len(found) == 1 else address

@@ -133,6 +133,13 @@ def move(
     return len(returning)
 
 
+def move_delayed(control: Control, source: str, target: str) -> int:
+    """Move the delayed messages of a queue; they need no room until they are due."""
+    if _is_requested(control):
+        return 0
+    return DelayedMessages(control).move(source, target, None, 0)
+
+
 def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
     """Store messages that a full queue has refused as timers, which fire until it accepts them."""
     control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])

@@ -34,6 +34,7 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, orphaned_queues, trash
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
+from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.queues.orphaned_queues import LEFT
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
@@ -346,10 +347,10 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
         Refused: the socket is gone as well.
     """
     own = dead.removesuffix(DEAD)
-    history = control.store.renaming.history()
+    present_origin = origin_finder(control, own)
     origins: dict[str, list[str]] = {}
     for letter in letters:
-        origins.setdefault(history.present(letter.origin) or own, []).append(letter.id)
+        origins.setdefault(present_origin(letter.origin), []).append(letter.id)
     present = model_queue_names(control)
     if origins and own not in present:
         raise Refused(

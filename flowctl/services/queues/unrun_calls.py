@@ -25,6 +25,7 @@ from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, parked_queue,
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
+from flowctl.services.queues.letter_origins import origin_finder
 
 if TYPE_CHECKING:
     from flowctl.state.calls.unrun_calls import Consequences
@@ -82,11 +83,11 @@ def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]
     cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
     ids = [call.id for call, _ in letters]
     fired, passed = traffic.joins.find_fired(ids), traffic.streams.passed(ids)
-    history = control.store.renaming.history()
+    present_origin = origin_finder(control, queue)
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
     ends = {
         call.id: given_up(
-            letter, replace(call, **present), destinations.of(history.present(letter.origin) or queue), socket,
+            letter, replace(call, **present), destinations.of(present_origin(letter.origin)), socket,
             destinations.plugs, has_fired=call.id in fired, passed=passed[call.id].count,
         )
         for call, letter in letters
@@ -147,7 +148,7 @@ def _end(
             calls = [
                 UnrunCall(
                     message=message,
-                    destination=destinations.of(origin),
+                    destination=destinations.of_message(queue, origin),
                     failure=BY_USER if message.id in cancelled else reason,
                 )
                 for message, origin, reason in found
@@ -217,6 +218,14 @@ class _Destinations:
         if queue not in self._known:
             self._known[queue] = self._find(queue)
         return self._known[queue]
+
+    def of_message(self, queue: str, origin: str) -> Destination:
+        """Return the destination of a message that has waited in `origin`; a dead letter belongs to its socket."""
+        if not queue.endswith(DEAD):
+            return self.of(origin)
+        own = queue.removesuffix(DEAD)
+        found = self.of(origin)
+        return found if f"{self._network}.{found.socket}" == own else self.of(own)
 
     def _find(self, queue: str) -> Destination:
         inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)

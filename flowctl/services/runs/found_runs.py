@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from msgspec import structs
+
 from flowctl.clock import within
 from flowctl.errors import Denied, NotFound, Unavailable
 from flowctl.model.calls.calls import Call
@@ -17,8 +19,9 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued, run_progress
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, stored_calls, waits
+from flowctl.services.queues import backlog, stored_calls
 from flowctl.services.records import tags
 from flowctl.text.formatting import clock_time
 
@@ -48,7 +51,8 @@ def describe(control: Control, match: Match) -> FoundRun:
     if not places:
         last = max(found, key=lambda call: call.finished_at or match.at)
         is_superseded = last.status is CallStatus.SUPERSEDED
-        places = [_place(RunStatus.DONE, last, "a later call ran instead" * is_superseded)]
+        places = [_place(RunStatus.DONE, last, "a later call ran instead" if is_superseded else "")]
+    places = _with_present_names(control, places, found)
     places.sort(key=lambda place: [*RunStatus].index(place.status))
     own = [call for call in found if call.run_id == match.run_id]
     first = next((call for call in own if not call.parent), None)
@@ -64,6 +68,21 @@ def describe(control: Control, match: Match) -> FoundRun:
         tags=tuple(tags.of_run(control, match.run_id)),
         key=match.key,
     )
+
+
+def _with_present_names(
+    control: Control, places: Sequence[RunPlace], found: Sequence[Call]
+) -> list[RunPlace]:
+    """Return places under the names that the sockets of their calls have now."""
+    present = {
+        str(id_): names for id_, names in renamed_queues.present_sockets(control, found).items()
+    }
+    return [
+        structs.replace(place, network=names[0], socket=names[1])
+        if (names := present.get(place.call))
+        else place
+        for place in places
+    ]
 
 
 def _calls_of(control: Control, run_id: str) -> list[Call]:

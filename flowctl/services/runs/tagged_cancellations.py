@@ -82,7 +82,8 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
         raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
     keyed = {term: {call.id for call in control.store.tags.keyed_calls(term)} for term in selector}
     left: dict[RunId, OpenRun] = {}
-    for run in (run for run_id in found for run in _continuing(control, run_id, keyed)):
+    matching = set(found)
+    for run in (run for run_id in found for run in _continuing(control, run_id, keyed, matching)):
         left[run.id] = _combined(left[run.id], run) if run.id in left else run
     if not left:
         raise Refused(f"nothing to cancel: {plural(len(found), 'run')} with this tag ended already")
@@ -97,7 +98,9 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
     )
 
 
-def _continuing(control: Control, run_id: RunId, keyed: dict[str, set[CallId]]) -> list[OpenRun]:
+def _continuing(
+    control: Control, run_id: RunId, keyed: dict[str, set[CallId]], matching: set[RunId]
+) -> list[OpenRun]:
     """Return a run and those that continue it, if they are open; `keyed` has the calls of each term as a key."""
     found: list[Call] = []
     with suppress(NotFound):
@@ -115,12 +118,14 @@ def _continuing(control: Control, run_id: RunId, keyed: dict[str, set[CallId]]) 
     )
     if with_key:
         others += tagged_calls.other_keys(found, tagged or with_key)
+    for id_ in sorted(left.keys() - matching):
+        others += tagged_calls.other_calls(left[id_], tagged or ())
     return [OpenRun(id=id_, calls=own, tagged=tagged, others=others) for id_, own in left.items()]
 
 
 def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
     """Return whether a run may have calls left; without the record of its first call, that is unknown."""
-    is_open = any(call.status not in TERMINAL for call in found) or missing_calls(found) != 0
+    is_open = any(map(tagged_calls.may_run, found)) or missing_calls(found) != 0
     return is_open or run_id not in (str(call.id) for call in found)
 
 
@@ -134,6 +139,7 @@ def _tagged(
     traffic = control.store.traffic
     values = [call.id for call in found if call.status is CallStatus.JOINED]
     joined = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
+    gathering = tagged_calls.gathering_calls(found, _generators(control, found))
     by_term = []
     for term, with_key in keyed.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
@@ -142,8 +148,15 @@ def _tagged(
         # A function gives its tag to the first ID of a key, which may have been used again.
         latest = traffic.keys.present(found[0].network, ids).values() if found else ids
         own = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in found}}
-        by_term.append(tagged_calls.with_descendants({*own, *with_key}, found, joined))
+        by_term.append(tagged_calls.with_descendants({*own, *with_key}, found, joined, gathering))
     return frozenset(set.intersection(*by_term))
+
+
+def _generators(control: Control, found: Sequence[Call]) -> dict[str, str]:
+    """Return the sockets whose values are gathered in the networks of some calls, by the name of the plug."""
+    networks = sorted({call.network for call in found})
+    plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
+    return {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
@@ -170,7 +183,7 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
 
 def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> Cancelled:
     tagged = run.tagged or frozenset()
-    ended = {call.id for call in run.calls if call.status in TERMINAL}
+    ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
     elsewhere = {call.id for other in every if other is not run for call in other.calls}
     ids = []
     left = tagged_calls.unrecorded_outputs(run.calls, tagged)

@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from msgspec import structs
 from peewee import SQL
 
+from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.tickets import ABSENT, is_gathered_value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
@@ -68,7 +71,9 @@ class LeftValues(Repository):
         lock_places(database, set(select(database, [SlotRow.socket, SlotRow.key], chosen)))
         values = load_values(database, chosen, SQL(IS_LEFT))
         delete_values(database, [call_id for call_id, _ in values])
-        moved = [Outgoing(queue=target or slot.socket, message=slot.message) for _, slot in values]
+        moved = [
+            Outgoing(queue=target or slot.socket, message=_as_sent(slot)) for _, slot in values
+        ]
         if target is not None:
             put(database, [(outgoing.message.id, outgoing) for outgoing in moved])
         return moved
@@ -87,6 +92,13 @@ class LeftValues(Repository):
         """End the calls of values that a worker stored after their socket was removed, unless it is back."""
         if not count(self.database, SocketRow, SocketRow.queue == socket):
             end_waits(self.database, socket)
+
+
+def _as_sent(slot: Slot) -> Message:
+    """Return the message of a value so that it finds its place again without the queue of its plug."""
+    if is_gathered_value(slot.message) or slot.message.content_type == ABSENT:
+        return slot.message
+    return structs.replace(slot.message, argument=slot.argument)
 
 
 def delete_values(database: Database, ids: Sequence[str]) -> None:

@@ -51,7 +51,8 @@ from flowctl.state.networks import embedded_networks, flow_queries, network_link
 from flowctl.state.networks.apply_changes import request_processor, write_comments
 from flowctl.state.networks.changed_plugs import update_waiting_calls
 from flowctl.state.networks.moved_sockets import carry_out_all
-from flowctl.state.networks.removal import delete_network, remove_if_idle
+from flowctl.state.networks.network_deletion import delete_network
+from flowctl.state.networks.removal import remove_if_idle
 
 
 class Flows(Repository):

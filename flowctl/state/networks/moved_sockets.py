@@ -17,6 +17,7 @@ from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, SlotRow, StreamValueRow
 from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.apply_changes import carry_out
+from flowctl.state.networks.network_deletion import forget_used_values
 from flowctl.text.formatting import plural
 
 
@@ -32,10 +33,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     moved = moves(changes)
     homes = {name.partition(".")[0] for name in moved.values()}
     first = [change for change in changes.of("processor", "add") if change.name in homes]
-    _protect_streams(database, changes)
-    if moved:
-        _protect_joins(database, changes)
-        name_changes.record_key_scopes(database, network)
+    _prepare(database, changes, is_restored=as_of is not None)
     for change in first:
         carry_out(database, network, change)
     for old, new in moved.items():
@@ -49,6 +47,16 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
     if added:
         _identify(database, network, added, as_of)
+
+
+def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None:
+    """Refuse what would separate waiting values, and settle what depends on the names before the changes."""
+    _protect_streams(database, changes)
+    if moves(changes):
+        _protect_joins(database, changes)
+        name_changes.record_key_scopes(database, changes.network)
+    if changes.of("network", "add") and not is_restored:
+        forget_used_values(database, changes.network)
 
 
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:

@@ -12,19 +12,25 @@ from typing import Any
 
 from peewee import SQL, Value, fn
 
+from flowctl.errors import Refused
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import CallStatus
 from flowctl.state.db.database import Database
+from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import HELD, lock_places
 from flowctl.state.db.rows import delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import (
+    IS_UNFINISHED,
     CallRow,
     FireRow,
     FiringRow,
     GatheringRow,
     HeldCallRow,
+    OutboxRow,
     SlotRow,
+    TimerRow,
     TrashRow,
 )
 from flowctl.state.networks.removal import reopen_waits
@@ -71,9 +77,14 @@ def rename(database: Database, old: str, new: str) -> None:
 
 
 def take(database: Database, name: str) -> str:
-    """Record the name of a new network (`shop.`) or socket if another one had it; return the scope of its keys."""
+    """Record the name of a new network (`shop.`) or socket if another one had it; return the scope of its keys.
+
+    Raises:
+        Refused: work of the other one is still under way with that name.
+    """
     found = history(database)
     if found.present(name) != name:
+        _refuse_in_use(database, name, found.present(name))
         _write(database, name.partition(".")[0], name, "", keeps_keys=False)
         found = history(database)
     return found.key_scope(name)
@@ -90,8 +101,27 @@ def confirm_names(database: Database, network: str) -> None:
     names += [f"{network}.{name}" for (name,) in plugs]
     for name in sorted(names):
         if found.present(name) != name:
+            _refuse_in_use(database, name, found.present(name))
             _write(database, network, name, "", keeps_keys=True)
             found = history(database)
+
+
+def _refuse_in_use(database: Database, name: str, present: str) -> None:
+    """Refuse to reuse a former name while messages are addressed to it, or a running call will do so."""
+    is_running = CallRow.status.in_([CallStatus.RECEIVED, CallStatus.RUNNING]), SQL(IS_UNFINISHED)
+    running = select(database, [CallRow.id], _in_span(Span(name)), *is_running, limit=1)
+    renamed = f"{name.removesuffix('.')} is the former name of {present.removesuffix('.')}"
+    if running:
+        raise Refused(
+            f"{renamed}, whose call {running[0][0]} still runs under it",
+            remedy=f"flowctl wait call {running[0][0]}, or choose another name",
+        )
+    for table in (TimerRow, OutboxRow):
+        if select(database, [table.queue], _covered(table.queue, name), limit=1):
+            raise Refused(
+                f"{renamed}, and the scheduler has not yet moved all messages to the new one",
+                remedy="try again in a moment, or choose another name",
+            )
 
 
 def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: bool) -> None:
@@ -197,8 +227,9 @@ def _in_span(span: Span) -> Any:
         where.append(CallRow.processor == processor)
     if socket:
         where.append(CallRow.socket == inner)
+    named_at = fn.COALESCE(CallRow.received_at, CallRow.finished_at, CallRow.at)
     if span.since:
-        where.append((CallRow.finished_at > span.since) | CallRow.finished_at.is_null())
+        where.append(named_at > micros(span.since))
     if span.until:
-        where.append(CallRow.finished_at <= span.until)
+        where.append(named_at <= micros(span.until))
     return reduce(and_, where)

@@ -12,36 +12,23 @@ from typing import Any
 from peewee import SQL, fn
 
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.messages import PURGED, REMOVED, Failure
+from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, record, select, update, write_stamp
 from flowctl.state.db.tables import (
     AgentRow,
-    AgentSpecRow,
     DeploymentRow,
-    NetworkRow,
     PlugRow,
     ProcessorRow,
     SocketRow,
-    TaskRow,
-    WorkerRow,
-    table_name,
 )
 from flowctl.state.db.traffic_tables import (
-    IS_UNRUN,
     CallRow,
-    EventRow,
-    FireRow,
-    FiringRow,
     GatheringRow,
     HeldCallRow,
-    ResultRow,
-    RunTagRow,
     SlotRow,
-    StreamValueRow,
-    TaskEntryRow,
 )
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 from flowctl.state.networks.locks import remove_lock
@@ -52,15 +39,6 @@ IS_LEFT = (
     f" AND call.status || '' IN ('{CallStatus.CANCELLED}', '{CallStatus.QUEUED}'))"
 )
 """The SQL condition that a row of `slot` was unused when its socket was removed; a move first reopens its call."""
-_IN_NETWORK: tuple[Any, ...] = (
-    ProcessorRow,
-    TaskRow,
-    SocketRow,
-    PlugRow,
-    AgentSpecRow,
-    DeploymentRow,
-    WorkerRow,
-)
 
 
 def end_waits(database: Database, socket: str) -> None:
@@ -78,6 +56,12 @@ def reopen_waits(database: Database, socket: str) -> None:
     for ids in (left, _approval_ids(socket)):
         where = [CallRow.id.in_(ids), CallRow.status != CallStatus.WAITING]
         record_reopened(database, where, CallStatus.WAITING)
+
+
+def reopen_left_value(database: Database, call_id: str) -> None:
+    """Let a call wait again if its value is in the join of a removed socket, so that it can be cancelled for good."""
+    if select(database, [SlotRow.seq], SlotRow.call_id == call_id, SQL(IS_LEFT)):
+        record_reopened(database, [CallRow.id == call_id], CallStatus.WAITING)
 
 
 def _approval_ids(socket: str) -> Any:
@@ -129,39 +113,3 @@ def remove_if_idle(database: Database, network: str, processor: str) -> bool:
     remove_lock(database, network, processor)
     record(database, "processor", processor, "removed", network=network)
     return True
-
-
-def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, int]:
-    """Delete a network with all its objects and return the number of rows by table."""
-    counts = {
-        table_name(table): count(database, table, table.network == name) for table in _IN_NETWORK
-    }
-    for (socket,) in select(database, [SocketRow.queue], SocketRow.network == name):
-        end_waits(database, socket)
-    if purge:
-        counts |= _purge(database, name)
-    counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)
-    return counts
-
-
-def _purge(database: Database, network: str) -> dict[str, int]:
-    """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
-    delete(database, SlotRow, _inside(SlotRow.socket, network), SQL(f"NOT {IS_LEFT}"))
-    for table in (GatheringRow, FiringRow, FireRow):
-        delete(database, table, _inside(table.socket, network))
-    calls = CallRow.select(CallRow.id).where(CallRow.network == network)
-    results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
-    delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
-    delete(database, TaskEntryRow, TaskEntryRow.network == network)
-    delete(database, RunTagRow, RunTagRow.network == network)
-    events = delete(database, EventRow, EventRow.network == network)
-    # The calls of purged messages end now, and whoever waits for them reads these records.
-    is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
-    is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
-    gone = delete(database, CallRow, CallRow.network == network, ~is_purged, ~is_left)
-    return {"call": gone, "result": results, "event": events}
-
-
-def _inside(column: Any, network: str) -> Any:
-    """Return the condition that a queue belongs to a network (`.` is followed by `/`)."""
-    return (column >= f"{network}.") & (column < f"{network}/")

@@ -10,6 +10,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.call_events import GATHER
+from flowctl.model.calls.messages import PURGED
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.canvas_tables import CanvasFailureRow
@@ -127,12 +128,14 @@ def _has_needed_value() -> Any:
 
 
 def _has_stored_message() -> Any:
-    """Return the condition that a call was ended by a removal, but its message is still delayed or held."""
+    """Return the condition that a call was ended by a removal or purge, but its message may still return."""
     is_delayed = TimerRow.message_id == CallRow.id, SQL("in_trash + 0 = 0")
     is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
     has_timer = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
     has_held_call = fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
-    return (CallRow.status == CallStatus.CANCELLED) & (has_timer | has_held_call)
+    has_trash = fn.EXISTS(TrashRow.select(SQL("1")).where(TrashRow.at <= CallRow.finished_at))
+    is_in_trash = CallRow.error.startswith(f"{PURGED}:") & has_trash
+    return (CallRow.status == CallStatus.CANCELLED) & (has_timer | has_held_call | is_in_trash)
 
 
 def _begins_open_run() -> Any:

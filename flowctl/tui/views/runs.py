@@ -21,7 +21,7 @@ from flowctl.render.calls.found_runs import found_runs
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
-from flowctl.services.queues import waits
+from flowctl.services.monitoring import waits
 from flowctl.services.records import tags
 from flowctl.services.runs import found_runs as search
 from flowctl.text.formatting import duration, plural

@@ -6,15 +6,19 @@ from functools import partial
 import pytest
 from msgspec import structs
 
+from agentd.local import local_control
 from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.waits import Delay
 from flowctl.services import deletions
 from flowctl.services.calls.calls import CancelledKey
+from flowctl.services.networks import undo
+from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from tests import stores
-from tests.unit.client.local_recipes import waiting, write
+from tests.simulation.histories import AdministeredBroker
+from tests.unit.client.local_recipes import failure_types, waiting, write
 
 CODE = """
 def same(x): return x
@@ -31,7 +35,8 @@ WEEKS = timedelta(weeks=2)
 
 
 @pytest.fixture
-def flow():
+def flow(monkeypatch):
+    monkeypatch.setattr(local_control, "MemoryBroker", AdministeredBroker)
     with LocalFlow() as opened:
         yield opened
 
@@ -95,3 +100,61 @@ def test_the_key_of_a_cancelled_canvas_whose_steps_ran_stays_used(flow, tmp_path
     with pytest.raises(CancelledKey):
         send()
     assert flow.results("p.charge") == [1]
+
+
+LISTS = """
+def each(count): yield from range(count)
+def same(x): return x
+"""
+
+
+def purge_and_undo(flow):
+    user = flow._control.for_user("cli", "flowctl")
+    list(deletions.prepare(user, "processor", "n/p", purge=True).carry_out())
+    undo.undo(user)
+    flow._flow.load("n")
+
+
+def test_the_values_of_a_gather_return_from_the_trash_to_their_list(flow, tmp_path):
+    sockets = {"each": "each", "now": "same", "later": "same", "merge": "same", "all": "same"}
+    plugs = [
+        "each now",
+        "each later delay=1h",
+        "now merge",
+        "later merge",
+        "merge all gather=p.each",
+    ]
+    flow.load(write(tmp_path, LISTS, sockets, plugs))
+    flow.send("p.each", 2)
+    assert waiting(flow) == ["slot", "gathering"]
+    purge_and_undo(flow)
+    flow.advance(WEEKS)
+    assert flow.results("p.all") == [[0, 0, 1, 1]]
+
+
+def test_a_value_that_waits_for_all_plugs_returns_from_the_trash_to_its_place(flow, tmp_path):
+    sockets = {"left": "same", "right": "same", "both": {"task": "same", "wait": "all"}}
+    flow.load(write(tmp_path, LISTS, sockets, ["left both", "right both"]))
+    flow.send("p.left", 1)
+    purge_and_undo(flow)
+    flow.send("p.right", 2)
+    assert flow.results("p.both") == [[1, 2]]
+
+
+def test_one_value_of_a_gather_is_never_the_input_of_a_function(flow, tmp_path):
+    sockets = {"each": "each", "all": "same", "other": "same"}
+    flow.load(write(tmp_path, LISTS, sockets, ["each all gather=p.each delay=1h name=list"]))
+    flow.send("p.each", 1)
+    queues.move(flow._control, "n.list", "n.p.other", None)
+    flow.advance(WEEKS)
+    assert (failure_types(flow), flow.results("p.other")) == (["malformed"], [])
+
+
+def test_retention_keeps_the_record_of_a_message_in_the_trash(flow, tmp_path):
+    flow.load(
+        write(tmp_path, CODE, {"take": "same", "mail": "same"}, ["take mail delay=30d name=later"])
+    )
+    flow.send("p.take", 1)
+    queues.purge(flow._control, "n.later")
+    flow.advance(WEEKS)
+    assert "p.mail" in collect(flow)

@@ -14,7 +14,7 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import PlugSpec, QueueLimits, SocketSpec
 from flowctl.model.networks.limits import PartitionLimit, Rate
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
@@ -293,3 +293,34 @@ def test_a_hung_call_of_a_former_worker_is_found_by_its_record(open_site):
     assert site.seconds_to_alert(HOUR) == 60
     (sentence,) = site.stalls()
     assert f"call {CALL[:12]} of parse.rows has been running" in sentence
+
+
+def test_a_cycle_of_full_queues_is_a_stall(open_site: Open) -> None:
+    site = open_site()
+    spec = site.control.store.flows.spec("shop")
+    cycle = PlugSpec(
+        source="parse.rows", target="parse.rows", allow_cycle=True, queue=QueueLimits(max_length=2)
+    )
+    stores.apply(site.control.store, replace(spec, plugs=(cycle,)))
+    site.depth = Depth(ready=5)
+    site.report(CallReport(waits_for_queue=True))
+    assert site.seconds_to_alert(600) == 300
+
+
+def test_the_rate_of_a_limit_may_delay_queued_calls(open_site: Open) -> None:
+    limit = PartitionLimit(rate=Rate(calls=1, per=HOUR))
+    site = open_site(sockets=(SocketSpec(name="rows", task="rows", limit=limit),))
+    site.depth = Depth(ready=5)
+    assert site.seconds_to_alert(900) is None
+
+
+def test_the_usual_duration_follows_a_renaming(open_site: Open) -> None:
+    site = open_site()
+    site.control.store.renaming.processor("shop", "parse", "read")
+    site.control.store.traffic.recorder.commit(
+        [stores.finished_commit("short", socket="read.rows")]
+    )
+    site.control.store.renaming.processor("shop", "read", "parse")
+    site.run_call()
+    site.depth = Depth(ready=5, unacked=1)
+    assert site.seconds_to_alert(300) == 60

@@ -12,6 +12,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
+from flowctl.planning import tagged_calls
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.runs import tagged_cancellations
@@ -105,3 +106,28 @@ def test_the_run_that_continues_a_joined_value_ends(me: Control) -> None:
     me.store.tags.add([(payment.id, "pay", "x", "", "shop", "parse.rows", payment.id)], NOON)
     tagged_cancellations.cancel(me, ("pay=x",))
     assert dropped(me, run, ids) == {run}
+
+
+def test_other_work_of_the_continuing_run_ends_only_by_force(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12))
+    value = new_id()
+    payment = stores.call(value, run_id=value, status=CallStatus.JOINED)
+    me.store.traffic.recorder.commit([Finished(call=payment)])
+    me.store.events.add(
+        [Event(id=0, at=NOON, kind="call", object=value, action=JOINED_BY, note=ids[1])]
+    )
+    me.store.tags.add([(value, "pay", "x", "", "shop", "parse.rows", value)], NOON)
+    with pytest.raises(Refused, match=f"also end 1 other call of run {run}"):
+        tagged_cancellations.cancel(me, ("pay=x",))
+    assert not dropped(me, run, ids)
+
+
+def test_a_gather_belongs_to_its_generator_and_not_to_its_last_value() -> None:
+    calls = [
+        stores.call("split", socket="p.orders"),
+        stores.call("last", parent="split", socket="p.price"),
+        stores.call("list", parent="last", plug="all", status=CallStatus.RUNNING),
+    ]
+    gathering = tagged_calls.gathering_calls(calls, {"all": "p.orders"})
+    assert tagged_calls.with_descendants(["last"], calls, {}, gathering) == {"last"}
+    assert "list" in tagged_calls.with_descendants(["split"], calls, {}, gathering)

@@ -1,0 +1,31 @@
+"""The queues from which dead letters came; a letter has the name of its time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache
+
+from flowctl.model.networks.naming import target_place
+from flowctl.services.control import Control
+
+
+def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
+    """Return a function that gives the present name of the queue from which a dead letter of a socket came.
+
+    If several objects have had that name, it is the one that leads to the socket, or else the socket itself.
+    """
+    history = control.store.renaming.history()
+
+    @cache
+    def find(origin: str) -> str:
+        meanings = history.meanings(origin)
+        if len(meanings) == 1:
+            return meanings[0] or socket_queue
+        inbound = {
+            plug.queue
+            for plug in control.store.flows.plugs()
+            if ".".join(target_place(plug.network, plug.spec)) == socket_queue
+        }
+        return next((name for name in meanings if name in inbound), socket_queue)
+
+    return find

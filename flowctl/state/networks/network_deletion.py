@@ -1,0 +1,110 @@
+"""Deletes a network, and with a purge its records, also those under its former names."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from peewee import SQL, fn
+
+from flowctl.model.calls.messages import PURGED
+from flowctl.model.states import CallStatus
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import count, delete, select
+from flowctl.state.db.tables import (
+    AgentSpecRow,
+    DeploymentRow,
+    NetworkRow,
+    PlugRow,
+    ProcessorRow,
+    SocketRow,
+    TaskRow,
+    WorkerRow,
+    table_name,
+)
+from flowctl.state.db.traffic_tables import (
+    IS_UNRUN,
+    CallRow,
+    EventRow,
+    FireRow,
+    FiringRow,
+    GatheringRow,
+    ResultRow,
+    RunTagRow,
+    SlotRow,
+    StreamValueRow,
+    TaskEntryRow,
+)
+from flowctl.state.networks import name_changes
+from flowctl.state.networks.removal import IS_LEFT, end_waits
+
+_IN_NETWORK: tuple[Any, ...] = (
+    ProcessorRow,
+    TaskRow,
+    SocketRow,
+    PlugRow,
+    AgentSpecRow,
+    DeploymentRow,
+    WorkerRow,
+)
+
+
+def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, int]:
+    """Delete a network with all its objects and return the number of rows by table."""
+    counts = {
+        table_name(table): count(database, table, table.network == name) for table in _IN_NETWORK
+    }
+    for (socket,) in select(database, [SocketRow.queue], SocketRow.network == name):
+        end_waits(database, socket)
+    if purge:
+        counts |= _purge(database, name)
+    counts["network"] = delete(database, NetworkRow, NetworkRow.name == name)
+    return counts
+
+
+def _purge(database: Database, network: str) -> dict[str, int]:
+    """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
+    delete(database, SlotRow, _inside(SlotRow.socket, network), SQL(f"NOT {IS_LEFT}"))
+    for table in (GatheringRow, FiringRow, FireRow):
+        delete(database, table, _inside(table.socket, network))
+    is_own = name_changes.calls_under_all_names(database, network, "", "")
+    if is_own is None:
+        is_own = CallRow.network == network
+    calls = CallRow.select(CallRow.id).where(is_own)
+    results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
+    delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
+    delete(database, TaskEntryRow, TaskEntryRow.network == network)
+    delete(database, RunTagRow, RunTagRow.network == network)
+    events = delete(database, EventRow, _own_events(database, network))
+    # The calls of purged messages end now, and whoever waits for them reads these records.
+    is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
+    is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
+    gone = delete(database, CallRow, is_own, ~is_purged, ~is_left)
+    return {"call": gone, "result": results, "event": events}
+
+
+def _own_events(database: Database, network: str) -> Any:
+    """Return the condition for the events under the name of a network, since it has that name."""
+    spans = name_changes.history(database).spans(f"{network}.")
+    since = next(
+        (span.since for span in spans if span.name == f"{network}." and not span.until), None
+    )
+    is_named = EventRow.network == network
+    return is_named & (EventRow.at >= since) if since else is_named
+
+
+def forget_used_values(database: Database, network: str) -> None:
+    """Delete what the `latest` joins of a deleted network have kept, before a new one takes its name."""
+    is_waiting = CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
+    has_waiting_call = fn.EXISTS(CallRow.select(SQL("1")).where(*is_waiting))
+    delete(
+        database,
+        SlotRow,
+        _inside(SlotRow.socket, network),
+        SQL(f"NOT {IS_LEFT}"),
+        ~has_waiting_call,
+    )
+
+
+def _inside(column: Any, network: str) -> Any:
+    """Return the condition that a queue belongs to a network (`.` is followed by `/`)."""
+    return (column >= f"{network}.") & (column < f"{network}/")
