@@ -60,7 +60,7 @@ class AdministeredBroker(MemoryBroker):
     def delete(self, queue: str, *, if_empty: bool = True) -> bool:
         if queue not in self._specs or (if_empty and queue in self._filled):
             return False
-        for places in (self._specs, self._filled, self._refused):
+        for places in (self._specs, self._filled):
             places.pop(queue, None)
         return True
 
@@ -68,7 +68,9 @@ class AdministeredBroker(MemoryBroker):
         return sum(self.delete(name, if_empty=False) for name in queues)
 
     def clear(self, queues: Iterable[str]) -> None:
-        self.delete_all(queues)
+        for name in queues:
+            self.delete(name, if_empty=False)
+            self._refused.pop(name, None)  # `export` includes them
 
 
 class _InterruptedRuntime(local.LocalRuntime):

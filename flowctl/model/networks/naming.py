@@ -46,6 +46,15 @@ def plug_name(plug: PlugSpec) -> str:
     return f"{plug.source}{route}{kind}-{plug.target}{argument}".replace("/", ".")
 
 
+def target_in_name(plug: str) -> str:
+    """Return the target in the derived name of a plug, for when both are removed; of a copy only the end.
+
+    >>> target_in_name("parse.rows-error-add.pair.left")
+    'add.pair'
+    """
+    return ".".join(plug.rpartition("-")[2].split(".")[:2])
+
+
 def leaves_network(plug: PlugSpec) -> bool:
     """Return whether a plug leads into another network."""
     return "/" in plug.target

@@ -432,12 +432,17 @@ def full_ids(control: Control, queue: str, ids: Sequence[str]) -> list[str]:
 
 
 def delete_all(control: Control, names: Iterable[str]) -> int:
-    """Delete queues and return how many there were; their messages are moved to the trash."""
+    """Delete queues and return how many there were; their messages are moved to the trash.
+
+    A queue stays if messages arrive meanwhile, as those do that have waited for room in it.
+    """
     if not (names := list(names)):
         return 0
     control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
     throw_all(control, names)
-    return backlog.delete_queues(control, names)
+    refilled = {name for name, depth in backlog.due_depths(control, names).items() if depth.ready}
+    orphaned_queues.record(control, sorted(refilled))
+    return backlog.delete_queues(control, [name for name in names if name not in refilled])
 
 
 def throw_all(control: Control, names: Iterable[str]) -> None:

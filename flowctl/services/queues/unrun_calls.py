@@ -21,7 +21,14 @@ from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
-from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, parked_queue, with_queue
+from flowctl.model.networks.naming import (
+    DEAD,
+    TRASH,
+    dead_queue,
+    parked_queue,
+    target_in_name,
+    with_queue,
+)
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
@@ -250,4 +257,6 @@ class _Destinations:
         """Return the socket in the name of a queue: its own, or the target of a removed plug."""
         name = queue.removeprefix(f"{self._network}.")
         targets = [socket for socket in self.sockets if f"-{socket}." in f"{name}."]
-        return name if name.count(".") < 2 else max(targets, key=len, default=name)
+        if name.count(".") < 2:
+            return name
+        return max(targets, key=len, default=target_in_name(name))

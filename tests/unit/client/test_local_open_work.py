@@ -23,6 +23,7 @@ from tests.unit.client.local_recipes import failure_types, waiting, write
 CODE = """
 def same(x): return x
 def pair(a, b): return [a, b]
+def each(count): yield from range(count)
 """
 PIPELINE = """
 network: n
@@ -102,12 +103,6 @@ def test_the_key_of_a_cancelled_canvas_whose_steps_ran_stays_used(flow, tmp_path
     assert flow.results("p.charge") == [1]
 
 
-LISTS = """
-def each(count): yield from range(count)
-def same(x): return x
-"""
-
-
 def purge_and_undo(flow):
     user = flow._control.for_user("cli", "flowctl")
     list(deletions.prepare(user, "processor", "n/p", purge=True).carry_out())
@@ -124,7 +119,7 @@ def test_the_values_of_a_gather_return_from_the_trash_to_their_list(flow, tmp_pa
         "later merge",
         "merge all gather=p.each",
     ]
-    flow.load(write(tmp_path, LISTS, sockets, plugs))
+    flow.load(write(tmp_path, CODE, sockets, plugs))
     flow.send("p.each", 2)
     assert waiting(flow) == ["slot", "gathering"]
     purge_and_undo(flow)
@@ -133,8 +128,8 @@ def test_the_values_of_a_gather_return_from_the_trash_to_their_list(flow, tmp_pa
 
 
 def test_a_value_that_waits_for_all_plugs_returns_from_the_trash_to_its_place(flow, tmp_path):
-    sockets = {"left": "same", "right": "same", "both": {"task": "same", "wait": "all"}}
-    flow.load(write(tmp_path, LISTS, sockets, ["left both", "right both"]))
+    sockets = {"left": "same", "right": "same", "both": {"task": "pair", "wait": "all"}}
+    flow.load(write(tmp_path, CODE, sockets, ["left both", "right both"]))
     flow.send("p.left", 1)
     purge_and_undo(flow)
     flow.send("p.right", 2)
@@ -143,11 +138,11 @@ def test_a_value_that_waits_for_all_plugs_returns_from_the_trash_to_its_place(fl
 
 def test_one_value_of_a_gather_is_never_the_input_of_a_function(flow, tmp_path):
     sockets = {"each": "each", "all": "same", "other": "same"}
-    flow.load(write(tmp_path, LISTS, sockets, ["each all gather=p.each delay=1h name=list"]))
+    flow.load(write(tmp_path, CODE, sockets, ["each all gather=p.each delay=1h name=list"]))
     flow.send("p.each", 1)
-    queues.move(flow._control, "n.list", "n.p.other", None)
+    queues.move(flow._control, "n.list", "n.p.other", ())
     flow.advance(WEEKS)
-    assert (failure_types(flow), flow.results("p.other")) == (["malformed"], [])
+    assert (failure_types(flow), flow.results("p.other")) == (["malformed", "omitted"], [])
 
 
 def test_retention_keeps_the_record_of_a_message_in_the_trash(flow, tmp_path):
