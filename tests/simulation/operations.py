@@ -167,7 +167,12 @@ class Operations:
         control = self._user()
         modes = {socket.spec.join.mode for socket in control.store.flows.sockets()}
         has_used_values = JoinMode.LATEST in modes  # a purge deletes them for good
-        if not has_used_values and all(map(self._waits_for_undo, self._filled_queues(control))):
+        names = list(self._filled_queues(control))
+        # Without its plugs, no gather or join waits for a purged value.
+        has_tickets = any(
+            item.gathers for name in names for item in queues.all_messages(control, name)
+        )
+        if not (has_used_values or has_tickets) and all(map(self._waits_for_undo, names)):
             self._delete("processor", f"{HOME}/{self._processor()}", purge=True)
 
     def _waits_for_undo(self, queue: str) -> bool:
