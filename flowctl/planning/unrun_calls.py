@@ -87,7 +87,9 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     def ends(self, record: Call) -> bool:
         """Return whether a recorded call waits for this message, and not for a later attempt or send."""
         sent_at = self.message.sent_at
-        is_later = record.attempt > self.message.attempt or (
+        # The record of a retry has the attempt that failed.
+        awaited = record.attempt + 1 if record.status is CallStatus.RETRYING else record.attempt
+        is_later = awaited > self.message.attempt or (
             record.sent_at and sent_at and record.sent_at > sent_at
         )
         return not is_later and record.status not in (*TERMINAL, CallStatus.WAITING)

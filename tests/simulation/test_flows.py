@@ -31,8 +31,10 @@ def test_rare_flows_that_once_broke_a_law(seed):
     assert not outcome.violations, report.failure_text(outcome)
 
 
-@pytest.mark.parametrize("seed", [480, 577, 646, 1470, 1718])
+@pytest.mark.parametrize("seed", [480, 577, 646, 1470, 1718, 2604, 2991])
 def test_rare_histories_that_once_broke_a_law(seed):
-    names = operations.NAMES[: operations.NAMES.index("purge") + 1]  # as when they were found
+    names = operations.NAMES
+    if seed < 2500:  # they were found before this operation existed
+        names = tuple(name for name in names if name != "purge_processor")
     outcome = histories.simulate(histories.with_operations(draw(seed), names))
     assert not outcome.violations, report.failure_text(outcome)

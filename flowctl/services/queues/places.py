@@ -206,7 +206,7 @@ class _ArrivedMessages(Place):
         return [call_id for call_id in self._ids(queue) if call_id in named][: limit or None]
 
 
-class HeldCalls(_ArrivedMessages):
+class HeldMessages(_ArrivedMessages):
     """Calls that wait for their partition, their turn or a decision."""
 
     def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
@@ -237,7 +237,7 @@ class HeldCalls(_ArrivedMessages):
         return self._control.store.traffic.waits.take_out(ids, target)
 
 
-class LeftValues(_ArrivedMessages):
+class LeftMessages(_ArrivedMessages):
     """Values that waited in a join when its socket was removed."""
 
     def depths(self, queues: Sequence[str]) -> dict[str, Depth]:
@@ -261,7 +261,7 @@ class LeftValues(_ArrivedMessages):
         return self._control.store.traffic.left_values.take_out(ids, target)
 
 
-IN_ORDER: tuple[type[Place], ...] = (LeftValues, HeldCalls, BrokerMessages, DelayedMessages)
+IN_ORDER: tuple[type[Place], ...] = (LeftMessages, HeldMessages, BrokerMessages, DelayedMessages)
 """All places, in the order in which their messages run."""
 
 

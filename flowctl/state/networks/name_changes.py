@@ -98,10 +98,12 @@ def confirm_names(database: Database, network: str) -> None:
     sockets = select(database, [SocketRow.queue], SocketRow.network == network)
     plugs = select(database, [PlugRow.name], PlugRow.network == network)
     names = [f"{network}.", *(queue for (queue,) in sockets)]
-    names += [f"{network}.{name}" for (name,) in plugs]
-    for name in sorted(names):
+    # A plug may have kept a name that begins with the former one of its processor, and its messages.
+    kept = {f"{network}.{name}" for (name,) in plugs}
+    for name in sorted([*names, *kept]):
         if found.present(name) != name:
-            _refuse_in_use(database, name, found.present(name))
+            if name not in kept:
+                _refuse_in_use(database, name, found.present(name))
             _write(database, network, name, "", keeps_keys=True)
             found = history(database)
 
