@@ -138,7 +138,7 @@ def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
         elif kind != CREDIT and wire.may_begin():  # a credit is for a stream that has ended
             call = {**route, "id": head[0], "short": head} if kind == SHORT_CALL else head
             answer(wire, console, source, call, body)
-            if source.is_spent:
+            if source.is_spent or "is_last" in call.get("report", ()):
                 break
     if frame is None:
         source.stop()

@@ -34,6 +34,12 @@ def allow_open_files() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
+def peak_memory() -> int:
+    """Return the most KiB that this process has had in use; `getrusage` would include the peak of its parent."""
+    with open("/proc/self/status", "rb") as status:
+        return next((int(line.split()[1]) for line in status if line.startswith(b"VmHWM:")), 0)
+
+
 def lift(number: int) -> int:
     """Move a file to a high descriptor that child processes do not inherit."""
     soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]

@@ -65,7 +65,7 @@ def snapshot(
     processes = [executor.process for executor in executors]
     running = (call for executor in executors for call in executor.running_calls())
     return WorkerSnapshot(
-        serving=len(pool.serving_executors()),
+        serving=pool.count_serving(),
         busy=sum(map(Pool.count_running, pools)),
         pids=tuple(process.pid for process in processes),
         starting_pids=tuple(item.pid for item in processes if item.phase is Phase.STARTING),

@@ -243,8 +243,11 @@ class ExecutorManager:
             self._drain(executor, stream)
         if frames is None:
             self._on_exit(executor)
-        else:
-            self._handle_frames(executor, frames)
+            return
+        for frame in frames:
+            if "is_last" in frame.head:  # first: the calls that it returns must go to others
+                self.pool.renew(executor)
+        self._handle_frames(executor, frames)
 
     def _handle_frames(self, executor: Executor, frames: Sequence[Frame]) -> None:
         ended: list[EndedCall] = []

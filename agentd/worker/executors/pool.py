@@ -52,6 +52,8 @@ class Pool:
         """Whether an executor cannot start because its GPUs are still in use."""
         self._is_stopped = False
         self._version = 0
+        self._renewals = 0
+        """Number of executors that have done their share of calls, and whose successors are not ready."""
 
     def __iter__(self) -> Iterator[Executor]:
         """Iterate over the living executors."""
@@ -93,6 +95,11 @@ class Pool:
     def serving_executors(self) -> list[Executor]:
         """Return the executors that accept calls."""
         return [e for e in self._executors.values() if e.process.phase is _READY]
+
+    def count_serving(self) -> int:
+        """Return how many executors serve; a routine replacement is no interruption of the service."""
+        serving = len(self.serving_executors())
+        return max(serving, min(self.size, serving + self._renewals))
 
     def within_size(self) -> list[Executor]:
         """Return the executors that may have calls now.
@@ -162,6 +169,12 @@ class Pool:
         executor.process.phase = Phase.RETIRING
         self.stop_if_idle(executor)
 
+    def renew(self, executor: Executor) -> None:
+        """Give no more calls to an executor that has done its share; `adjust` starts its successor."""
+        if executor.process.phase is _READY:
+            executor.process.phase = _RETIRING
+            self._renewals += 1
+
     def stop_if_idle(self, executor: Executor) -> None:
         """Stop a retiring executor if it has no calls left."""
         if executor.process.phase is _RETIRING and not executor.calls:
@@ -170,6 +183,7 @@ class Pool:
 
     def replace_all(self) -> None:
         """Retire all executors; `adjust` starts others with the new setup."""
+        self._renewals = 0
         self.failures, self._not_before = 0, 0.0
         for executor in self._in_phase(Phase.STARTING, Phase.READY):
             self.retire(executor)
@@ -177,6 +191,7 @@ class Pool:
     def stop(self) -> None:
         """Retire all executors and start no others; those that have not loaded the code are killed."""
         self._is_stopped = True
+        self._renewals = 0
         is_needed = bool(self.suspects.groups)  # they are among the calls that the worker waits for
         for executor in self.serving_executors():
             if executor.calls or not is_needed:
@@ -220,11 +235,13 @@ class Pool:
     def record_ready(self, process: ExecutorProcess, now: float) -> None:
         """Record that a process has loaded the code."""
         process.phase, process.since = Phase.READY, now
+        self._renewals = max(0, self._renewals - 1)
         self.failures, self._not_before = 0, 0.0
 
     def record_failure(self, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""
         self.failures += 1
+        self._renewals = 0
         delay = _BACKOFF.delay(self.failures)
         self._not_before = now + delay
         return delay

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
+from typing import Any
 
 from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import CANCEL, DUMP_STACK, GRACE, TIMEOUT
@@ -97,6 +98,8 @@ class SerialExecutor:
     def handle_frame(self, frame: Frame) -> EndedCall | None:
         """Apply a frame to the running call."""
         calls, interruption = self.calls, self.interruption
+        if calls and not interruption and ("is_last" in frame.head or frame.head.get("exits")):
+            self._retire(frame.head)
         if frame.kind is _DONE and calls and not interruption:
             return self._finish(outcomes.from_done_frame(calls[0], frame, self._clock))
         if frame.kind is Kind.OUTPUT and not (frame.head.get("id") and calls):
@@ -107,8 +110,6 @@ class SerialExecutor:
         elif not calls or (interruption and frame.kind in (Kind.DONE, Kind.FAILED)):
             pass  # also a function that caught the exception of an interruption has failed
         elif outcome := outcomes.handle_frame(calls[0], frame, self._clock):
-            if frame.head.get("exits"):
-                self._retire()
             return self._finish(outcome)
         elif outcome := outcomes.too_many_outputs(calls[0], self._clock):
             self._abort(outcome)
@@ -202,10 +203,11 @@ class SerialExecutor:
         # The exception may leave the code in any state, so the process runs no other call.
         self.process.send(Kind.STOP, {})
 
-    def _retire(self) -> None:
-        """Take no further calls: the process exits after the running one."""
-        number = self.process.number
-        log.warning("replacing executor %d: tasks of a failed call did not end", number)
+    def _retire(self, outcome: dict[str, Any]) -> None:
+        """Take no further calls: the process exits after the running one, whose outcome has this head."""
+        if "is_last" not in outcome:
+            number = self.process.number
+            log.warning("replacing executor %d: tasks of a failed call did not end", number)
         self.process.phase = Phase.RETIRING
         self._recall()
 
