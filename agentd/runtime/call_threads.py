@@ -13,6 +13,8 @@ from queue import SimpleQueue
 from types import FrameType
 from typing import Any
 
+from . import greenlets
+
 
 class Threads:
     """Starts threads as needed and keeps them, with their connections in `threading.local`.
@@ -22,9 +24,13 @@ class Threads:
 
     def __init__(self) -> None:
         self._idle: list[SimpleQueue[Callable[[], None]]] = []
+        self.are_greenlets = bool(greenlets.library())
 
     def run(self, job: Callable[[], None]) -> None:
         """Run a job in the thread that was idle last, or in a new one; only one thread may call this."""
+        if self.are_greenlets:  # they are cheap, and a wait for the next job would block all
+            threading.Thread(target=job, daemon=True).start()
+            return
         if self._idle:
             jobs = self._idle.pop()
         else:
@@ -59,13 +65,26 @@ class LoopThreads(ThreadPoolExecutor):
         return Future.cancel(job)
 
 
+def own_thread() -> int:
+    """Return the identifier of the present thread or greenlet, for `frame_of` and `raise_in`."""
+    thread = threading.get_ident()
+    if greenlets.library():
+        greenlets.register(thread)
+    return thread
+
+
 def frame_of(thread: int) -> FrameType | None:
     """Return the innermost frame of a thread."""
+    if (greenlet := greenlets.find(thread)) is not None:
+        return greenlet.gr_frame  # type: ignore[no-any-return]
     return sys._current_frames().get(thread)  # noqa: SLF001
 
 
 def raise_in(thread: int, error: type[BaseException]) -> None:
     """Raise an exception in a thread when it next runs Python code; a system call is not interrupted."""
+    if (greenlet := greenlets.find(thread)) is not None:
+        greenlets.throw(greenlet, error)
+        return
     with suppress(ImportError, AttributeError):
         import ctypes
 

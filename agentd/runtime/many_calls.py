@@ -18,7 +18,8 @@ from functools import partial
 from types import FrameType
 from typing import Any
 
-from .call_threads import LoopThreads, Threads, frame_of, raise_in
+from . import greenlets
+from .call_threads import LoopThreads, Threads, frame_of, own_thread, raise_in
 from .console import Console
 from .event_loop import suspended_frames
 from .failures import failure_of, format_frames, stack_of
@@ -53,6 +54,7 @@ class ManyCalls:
         self._loaded = contextvars.copy_context()
         self._grace_ends = 0.0
         self._is_stopped = False
+        self._needs_loop = threading.Event()
 
     def serve(self) -> None:
         """Run calls until the executor is to exit."""
@@ -61,8 +63,14 @@ class ManyCalls:
         self._console.separate_calls()
         signal.signal(TIMEOUT, self._raise_in_blocking_call)
         self._events.run_for_thread = self._run_for_thread
+        if self._threads.are_greenlets:
+            self._wire.wait_for_data = greenlets.wait_for_data
         for work in (self._read, self._watch.run):
             threading.Thread(target=work, name="flowctl", daemon=True).start()
+        if (
+            self._threads.are_greenlets
+        ):  # all of them would see a running loop, which Django refuses
+            self._needs_loop.wait()
         while not self._is_stopped:  # the code may stop the loop, or a task of it may exit
             with suppress(SystemExit, KeyboardInterrupt, CallCancelled):
                 self._loop.run_forever()
@@ -86,6 +94,7 @@ class ManyCalls:
         while self._calls and time.monotonic() < self._grace_ends:  # they may still clean up
             time.sleep(0.02)  # noqa: TID251 - this is the shutdown
         self._is_stopped = True
+        self._needs_loop.set()
         self._loop.call_soon_threadsafe(self._loop.stop)
 
     def _start(self, head: dict[str, Any], body: bytes) -> None:
@@ -95,12 +104,17 @@ class ManyCalls:
         context.run(current.set, call)
         self._watch.wake()
         if self._source.is_async(head):
+            self._use_loop()
             self._loop.call_soon_threadsafe(self._create_task, call, context=context)
             return
         try:
             self._threads.run(partial(context.run, self._run_in_thread, call))
         except RuntimeError as error:  # the host allows no further thread
             self._end(call, failure_of(error))
+
+    def _use_loop(self) -> None:
+        if not self._needs_loop.is_set():
+            self._needs_loop.set()
 
     def _create_task(self, call: RunningCall) -> None:
         asyncio.Task(self._run_in_loop(call), loop=self._loop)
@@ -129,7 +143,7 @@ class ManyCalls:
         outcome: Any
         try:
             try:
-                self._set_thread(call, threading.get_ident())
+                self._set_thread(call, own_thread())
                 if call.error:
                     raise call.error
                 with _monitored(call):
@@ -150,6 +164,7 @@ class ManyCalls:
     def _run_for_thread(self, awaitable: Any) -> Any:
         """In the thread of a call: wait for a coroutine, such as that of an async hook."""
         call = own_call()
+        self._use_loop()
 
         async def run() -> Any:
             if call is None or call.error:  # it cleans up

@@ -31,6 +31,8 @@ class Wire:
 
     has_reader = False
     """Whether frames are received while calls run."""
+    wait_for_data: Callable[[int], None] | None = None
+    """Set if a read must not block the thread."""
 
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
         self._socket, self._permits = connection, permits
@@ -149,6 +151,8 @@ class Wire:
 
     def _fill(self, size: int) -> bool:
         while len(self._buffer) < size:
+            if self.wait_for_data:
+                self.wait_for_data(self.fileno())
             chunk = self._socket.recv(max(_CHUNK, min(size - len(self._buffer), 1 << 20)))
             if not chunk:
                 return False

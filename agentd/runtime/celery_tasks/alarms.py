@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextvars
 import threading
+from _thread import allocate_lock, start_new_thread  # bound before gevent can replace them
 from collections.abc import Callable
 from time import monotonic
 
@@ -45,3 +46,16 @@ class Alarms:
 
 
 alarms = Alarms()
+
+
+def in_real_thread(seconds: float, function: Callable[[], None]) -> Callable[[], None]:
+    """Run a function after some time, also if greenlets replace threads and none of them waits; return its `cancel`."""
+    pending = allocate_lock()
+    pending.acquire()
+
+    def wait() -> None:
+        if not pending.acquire(timeout=seconds):
+            function()
+
+    start_new_thread(wait, ())
+    return pending.release
