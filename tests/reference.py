@@ -207,12 +207,19 @@ def celery() -> Iterator[str]:
         yield f"## {title}"
         if same := [names for names, effect in lists.items() if effect == support.SAME]:
             yield f"These work as in Celery: {', '.join(same)}."
-        yield _table(
-            ("name", "in flowctl"), [(k, _text(text)) for k, text in lists.items() if text]
-        )
+        yield _effects("name", lists)
     yield "## Other features"
-    yield _table(
-        ("feature", "in flowctl"), [(k, _text(text)) for k, text in support.FEATURES.items()]
+    yield _effects("feature", support.FEATURES)
+
+
+def _effects(subject: str, effects: dict[str, str]) -> str:
+    rows = [
+        (name, "harmless" if isinstance(text, support.Harmless) else "warning", _text(text))
+        for name, text in effects.items()
+        if text != support.SAME
+    ]
+    return _table(
+        (subject, "kind", "in flowctl"), sorted(rows, key=lambda row: row[1] == "harmless")
     )
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import logging
+from functools import cache
 from typing import Any
+
+from flowctl.portable.celery.other_brokers import uses_flowctl
 
 log = logging.getLogger("celery.beat")
 
@@ -13,12 +16,11 @@ def skip_scheduled_entries(sender: Any, **_: Any) -> None:
     from flowctl.portable.celery import beat
 
     app, scheduler = sender.app, sender.scheduler
-    if isinstance(sender, beat.ExecutorService) or "flowctl" not in str(app.conf.broker_transport):
+    if isinstance(sender, beat.ExecutorService) or not uses_flowctl(app):
         return
     if beat.has_scheduler(app):
         log.warning("flowctl runs beat_scheduler, so this process sends nothing; stop it")
-        # Without ticks it also stores no runs, which flowctl's scheduler would take for its own.
-        scheduler.tick = lambda: scheduler.max_interval
+        _suspend(scheduler)
         return
     names, apply_entry = beat.entries(app).keys(), scheduler.apply_entry
     log.warning("flowctl runs the entries of beat_schedule, so this process skips them")
@@ -28,3 +30,14 @@ def skip_scheduled_entries(sender: Any, **_: Any) -> None:
             apply_entry(entry, producer=producer)
 
     scheduler.apply_entry = apply_other_entry
+
+
+def _suspend(scheduler: Any) -> None:
+    """Keep a scheduler from storing runs, which flowctl's would take for its own, and from holding a lock."""
+    close_once = scheduler.close = cache(scheduler.close)
+
+    def tick() -> float:
+        close_once()  # not earlier: another handler of `beat_init` may take the lock
+        return float(scheduler.max_interval)
+
+    scheduler.tick = tick

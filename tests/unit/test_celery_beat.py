@@ -6,6 +6,7 @@ import random
 from collections import defaultdict
 from datetime import UTC, datetime, timedelta
 from itertools import islice
+from types import SimpleNamespace
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -13,7 +14,7 @@ import pytest
 from celery import Celery, Task
 from celery.beat import BeatLazyFunc, Scheduler, Service
 from celery.schedules import BaseSchedule, crontab, schedstate, schedule
-from celery.signals import beat_init
+from celery.signals import beat_init, before_task_publish
 
 from agentd.runtime.celery_tasks import results
 from agentd.runtime.celery_tasks.backend import ExecutorBackend
@@ -178,6 +179,19 @@ def test_entries_that_need_code_are_checked_by_a_task_and_reported(entry, reason
     assert (check["payload"]["names"], check["every"], check["overlap"]) == (["odd"], 10, "skip")
 
 
+def test_entries_are_sent_by_code_if_publishing_has_handlers() -> None:
+    def record(**_: Any) -> None: ...
+
+    app = application(beat_schedule={"often": {"task": "shop.add", "schedule": 3}})
+    before_task_publish.connect(record)
+    try:
+        found, (remark,) = sockets(app)
+    finally:
+        before_task_publish.disconnect(record)
+    assert remark.startswith("beat_schedule often (a handler of before_task_publish): ")
+    assert found["celery-beat.check"]["every"] == 3
+
+
 def sent_ids(app: Celery) -> list[str]:
     found: list[str] = []
 
@@ -217,6 +231,21 @@ def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> Non
     assert len(set(sent)) == 2
 
 
+def test_a_check_waits_for_entries_that_are_due_before_the_next_one(monkeypatch) -> None:
+    app = application(beat_schedule={"a": {"task": "shop.add", "schedule": 15}})
+    app.main = "waiting"
+    elapsed = [0.0]
+    clock = SimpleNamespace(monotonic=lambda: sum(elapsed), sleep=elapsed.append)
+    monkeypatch.setattr(beat, "time", clock)
+    app.now = lambda: NOON + timedelta(seconds=sum(elapsed))
+    beat.register(app, lambda: None)
+    sent = sent_ids(app)
+    for start in range(0, 150, beat.CHECK_EVERY):
+        elapsed[:] = [start]
+        app.tasks[beat.TASK].run(["a"])
+    assert len(set(sent)) == len(sent) == 9
+
+
 @pytest.mark.parametrize("backend", [None, "disabled", "rpc://", "flowctl://"])
 def test_executors_have_a_backend_for_the_times_of_entries(backend: str | None) -> None:
     app = Celery("shop", set_as_current=False, backend=backend)
@@ -247,6 +276,34 @@ def test_scheduler_of_the_application_runs_in_place_of_all_schedules() -> None:
     for _ in range(2):
         app.tasks[beat.TASK].run(None)
     assert sorted(sent) == ["configured", "stored"]
+
+
+def test_a_scheduler_is_started_closed_and_replaced_as_by_celery_beat() -> None:
+    seen: list[str] = []
+
+    def lock(sender: Any, **_: Any) -> None:
+        seen.append(f"init {sender.scheduler.max_interval:g}")
+
+    class Locking(Scheduler):
+        def setup_schedule(self) -> None:
+            beat_init.connect(lock)  # as by the import of its module
+
+        def tick(self) -> float:
+            seen.append("tick")
+            if seen.count("tick") == 2:
+                raise OSError("the lock has expired")
+            return 60
+
+        def close(self) -> None:
+            seen.append("close")
+
+    app = application(beat_scheduler=Locking)
+    beat.register(app, lambda: None)
+    for _ in range(2):
+        app.tasks[beat.TASK].run(None)
+    beat.close(app)
+    beat_init.disconnect(lock)
+    assert seen == ["init 5", "tick", "tick", "close", "init 5", "tick", "close"]
 
 
 @pytest.mark.parametrize(

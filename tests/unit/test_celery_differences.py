@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from celery import Celery, bootsteps, signals
 from celery.app.defaults import DEFAULTS
+from celery.beat import PersistentScheduler
 from celery.utils.dispatch import Signal
 from celery.worker.control import Panel
 from kombu import Exchange, Queue
@@ -62,8 +63,8 @@ def test_defaults_and_what_works_are_not_listed() -> None:
 def test_settings_with_one_effect_share_a_sentence_without_their_values() -> None:
     app = application(broker_url="amqp://me:s3cret@host", broker_heartbeat=0, worker_invented=1)
     assert differences(app, []) == [
-        f"broker_heartbeat, broker_url: {support.SETTINGS['broker_*']}",
         f"worker_invented: {support.UNKNOWN}",
+        f"broker_heartbeat, broker_url: {support.SETTINGS['broker_*']}",
     ]
 
 
@@ -77,13 +78,13 @@ def test_settings_with_one_effect_share_a_sentence_without_their_values() -> Non
 def test_settings_are_found_in_each_spelling(namespace, names) -> None:
     app = Celery("shop", set_as_current=False)
     app.config_from_object(SimpleNamespace(**dict.fromkeys(names, True)), namespace=namespace)
-    expected = ["task_acks_late", "worker_invented"][: len(names)]
-    assert subjects(app) == [*expected, "another transport (broker_transport)"]
+    unknown = ["worker_invented"] if namespace else []
+    assert subjects(app) == [*unknown, "another transport (broker_transport)", "task_acks_late"]
 
 
 def test_settings_of_another_backend_keep_their_effect() -> None:
     settings = {"result_expires": 60, "redis_max_connections": 5}
-    assert subjects(application(**settings)) == ["redis_max_connections", "result_expires"]
+    assert subjects(application(**settings)) == ["result_expires", "redis_max_connections"]
     kept = application(result_backend="redis://localhost", **settings)
     assert subjects(kept) == ["another result backend (result_backend)"]
 
@@ -103,7 +104,7 @@ def test_options_name_their_tasks_unless_a_setting_gives_them() -> None:
     app = application(task_reject_on_worker_lost=True)
     late = [app.task(nothing, name=name, shared=False, acks_late=True) for name in "abcde"]
     batch = app.task(nothing, name="f", shared=False, Strategy="batches:strategy")
-    expected = ["task_reject_on_worker_lost", "acks_late (a, b, c and 2 more)", "Strategy (f)"]
+    expected = ["Strategy (f)", "task_reject_on_worker_lost", "acks_late (a, b, c and 2 more)"]
     assert subjects(app, *late, batch) == expected
 
 
@@ -136,3 +137,27 @@ def test_extensions_queues_and_code_are_listed(tmp_path, monkeypatch) -> None:
         "revoke or purge in tasks (jobs.py)", "sends in worker signals (jobs.py)",
         "control and inspect (views.py)",
     ]  # fmt: skip
+
+
+def test_schedulers_that_would_not_run_are_listed() -> None:
+    class Tenants(PersistentScheduler): ...
+
+    app = application(beat_scheduler=Tenants, redbeat_redis_url="redis://127.0.0.1")
+    assert subjects(app) == [
+        "subclass of PersistentScheduler (Tenants)",
+        "RedBeat (redbeat_redis_url)",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("code", "feature"),
+    [
+        ("from kombu import (\n    Queue,\n    Connection,\n)", "connections of kombu"),
+        ("kombu.Connection(url)", "connections of kombu"),
+        ("app.connection_for_write(url, transport='amqp')", "connections of kombu"),
+        ("redis.llen('mail')", "queue lengths in Redis"),
+    ],
+)
+def test_code_that_reaches_the_old_broker_is_listed(code: str, feature: str, tmp_path) -> None:
+    (tmp_path / "jobs.py").write_text(f"import celery\n{code}")
+    assert subjects(application()) == [f"{feature} (jobs.py)"]

@@ -291,10 +291,18 @@ def carry_out(
 
 
 def warn(session: Session, plans: Sequence[Plan]) -> None:
-    """Print the warnings of plans."""
+    """Print the warnings of plans, and then the harmless differences of their applications."""
     for item in plans:
         for warning in item.warnings:
             print_message(session.flags, f"warning: {warning}")
+    if notes := [note for item in plans for note in item.recipe.notes]:
+        print_message(session.flags, "\n  ".join(["harmless differences from Celery:", *notes]))
+
+
+def _remarks(item: Plan) -> dict[str, list[str]]:
+    """Return the keys of a plan in JSON: `warnings` ends with the harmless ones, which `notes` repeats."""
+    notes = list(item.recipe.notes)
+    return {"warnings": [*item.warnings, *notes], "notes": notes}
 
 
 def _saved_plans(control: Control, file: str) -> list[Plan]:
@@ -316,7 +324,7 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
     else:
         document = plan_document(item.changes, item.waiting, item.revision)
         document["rollout"] = applied.rollout and applied.rollout.name
-        show_object("applied", document | {"warnings": list(item.warnings)}, session.flags)
+        show_object("applied", document | _remarks(item), session.flags)
 
 
 @export_app.command(
@@ -401,7 +409,8 @@ def show_plans(
         return
     documents = [
         plan_document(item.changes, item.waiting, item.revision, item.affected)
-        | {"warnings": list(item.warnings), "canary": builtin(item.canary)}
+        | _remarks(item)
+        | {"canary": builtin(item.canary)}
         for item in plans
     ]
     for document, comparison in zip(documents, compared, strict=False):

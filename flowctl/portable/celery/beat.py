@@ -9,26 +9,31 @@ from __future__ import annotations
 import logging
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from copy import copy
 from datetime import datetime, timedelta
-from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from celery.app import backends
 from celery.utils.imports import load_extension_class_names, symbol_by_name
 
 from celery import beat, signals
-from celery.schedules import crontab
+from celery.schedules import crontab, schedule
 from flowctl.portable.derived_ids import derived_id
 
 TASK, PROCESSOR, SOCKET = "flowctl.beat", "celery-beat", "check"
 CHECK_EVERY, SCHEDULER_EVERY = 10, 5
 """Seconds between the calls that check entries, and between those for a scheduler of the application."""
 _CLEANUP = "celery.backend_cleanup"
-_LONGEST_REST = 300.0
-"""Seconds after which an entry is checked again at the latest, as in `celery beat`."""
-_REST_AFTER_ERROR = 60.0
+_LONGEST_REST = timedelta(minutes=5)
+"""After this, an entry is checked again at the latest, as in `celery beat`."""
+_SHORTEST_REST = 0.05
 _MOST_TICKS = 1000
+_REST_AFTER_ERROR = 60.0
+SCHEDULER_TIMEOUT = 300
+"""Seconds after which the call of a scheduler fails, so that one that waits for a lock is reported."""
+_schedulers: dict[Any, Any] = {}
+"""The running scheduler of each application."""
 log = logging.getLogger("celery.beat")
 
 
@@ -41,10 +46,15 @@ def interval(app: Any, seconds: float) -> float:
     return float(min(seconds, app.conf.beat_max_loop_interval or seconds))
 
 
+def scheduler_class(app: Any) -> Any:
+    """Return the class that `beat_scheduler` names."""
+    aliases = dict(load_extension_class_names("celery.beat_schedulers"))
+    return symbol_by_name(app.conf.beat_scheduler, aliases=aliases)
+
+
 def has_scheduler(app: Any) -> bool:
     """Return whether `beat_scheduler` names a scheduler that has other entries than `beat_schedule`."""
-    aliases = dict(load_extension_class_names("celery.beat_schedulers"))
-    chosen = symbol_by_name(app.conf.beat_scheduler, aliases=aliases)
+    chosen = scheduler_class(app)
     return chosen is not beat.Scheduler and not issubclass(chosen, beat.PersistentScheduler)
 
 
@@ -66,72 +76,144 @@ def entries(app: Any) -> dict[str, Any]:
     }
 
 
-def register(app: Any, commit_sends: Callable[[], None]) -> None:
-    """Add the task to an application; it commits its sends before it stores them as done, so none is lost."""
+def check_interval(app: Any, checked: Iterable[Any]) -> float:
+    """Return the seconds between the calls that check these entries; no interval of theirs is shorter."""
+    intervals = [entry.schedule.seconds for entry in checked if type(entry.schedule) is schedule]
+    return interval(app, max(1.0, min([CHECK_EVERY, *intervals])))
+
+
+def register(app: Any, raise_refusal: Callable[[], None]) -> None:
+    """Add the task to an application.
+
+    Each of its sends must be committed at once, because schedulers then store the entry as done.
+    They only log a send that is refused, so `raise_refusal` fails the call with it.
+    """
 
     def check(names: list[str] | None) -> list[str] | None:
         if names is not None:
-            return _check_entries(app, names, commit_sends)
-        _tick(_scheduler(app), commit_sends)
+            return _check_entries(app, names)
+        _run_scheduler(app)
+        raise_refusal()
         return None
 
     app.task(name=TASK, shared=False, lazy=False, ignore_result=bool(other_backend(app)))(check)
 
 
-def _check_entries(app: Any, names: list[str], commit_sends: Callable[[], None]) -> list[str]:
-    """Send those of these entries that are due, and return their names.
+class _Times(NamedTuple):
+    """What the result backend keeps for an entry, in ISO format."""
 
-    The result backend keeps for each one the time of its last run and that of its next check.
-    """
-    key, now, known = f"{TASK}.{app.main}", app.now(), entries(app)
-    stored = app.backend.get_task_meta(key, cache=False).get("result") or {}
-    times = {name: stored.get(name) or [now.isoformat()] * 2 for name in names if name in known}
-    sent, errors = [], []
-    for name, (last_run, check_at) in times.items():
-        if now < datetime.fromisoformat(check_at) <= now + timedelta(seconds=_LONGEST_REST):
-            continue
-        entry = known[name]
+    last_run: str
+    next_check: str
+
+
+class _Entries:
+    """Some entries of `beat_schedule`, during one call."""
+
+    def __init__(self, app: Any, names: list[str]) -> None:
+        self._app = app
+        self._key = f"{TASK}.{app.main}"
+        self.checked = [entry for name, entry in entries(app).items() if name in names]
+        stored = app.backend.get_task_meta(self._key, cache=False).get("result") or {}
+        self._times = {name: _Times(*times) for name, times in stored.items()}
+        self.sent: list[str] = []
+        self.errors: list[Exception] = []
+
+    def tick(self) -> float:
+        """Send the entries that are due, and return the seconds until the next check."""
+        times = {entry.name: self._check(entry) for entry in self.checked}
+        if times != self._times:
+            self._times = times
+            values = {name: list(both) for name, both in times.items()}
+            self._app.backend.store_result(self._key, values, "SCHEDULED")
+        now = self._app.now()
+        rests = (datetime.fromisoformat(both.next_check) - now for both in times.values())
+        return max(_SHORTEST_REST, min(rests, default=_LONGEST_REST).total_seconds())
+
+    def _check(self, entry: Any) -> _Times:
+        now = self._app.now()
+        times = self._times.get(entry.name) or _Times(now.isoformat(), now.isoformat())
+        if now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_REST:
+            return times
         try:
-            entry.last_run_at = datetime.fromisoformat(last_run).astimezone(app.timezone)
-            is_due, rest = entry.is_due()
+            last_run = datetime.fromisoformat(times.last_run)
+            entry.last_run_at = last_run.astimezone(self._app.timezone)
+            is_due, seconds = entry.is_due()
             if is_due:
-                # If this call is repeated after a crash, its send with the same ID is not.
-                task_id = str(uuid.UUID(derived_id(key, name, last_run)))
-                entry.options = {"task_id": task_id, **entry.options}
-                beat.Scheduler(app, lazy=True).apply_async(entry, advance=False)
-                sent.append(name)
+                times = times._replace(last_run=self._send(entry, times.last_run))
         except Exception as error:  # the other entries must still run
-            log.exception("cannot check or send the entry %s", name)
-            errors.append(error)
-            is_due, rest = False, _REST_AFTER_ERROR
-        rest = timedelta(seconds=min(_LONGEST_REST if rest is None else rest, _LONGEST_REST))
-        times[name] = [
-            entry.default_now().isoformat() if is_due else last_run,
-            (now + rest).isoformat(),
-        ]
-    if times != stored:
-        commit_sends()
-        app.backend.store_result(key, times, "SCHEDULED")
-    if errors:
-        raise errors[0]
-    return sent
+            log.exception("cannot check or send the entry %s", entry.name)
+            self.errors.append(error)
+            seconds = _REST_AFTER_ERROR
+        longest = _LONGEST_REST.total_seconds()
+        rest = timedelta(seconds=longest if seconds is None else min(seconds, longest))
+        return times._replace(next_check=(now + rest).isoformat())
+
+    def _send(self, entry: Any, last_run: str) -> str:
+        """Send an entry, and return the time of this run."""
+        started: str = entry.default_now().isoformat()
+        # If this call is repeated after a crash, its send with the same ID is not.
+        task_id = str(uuid.UUID(derived_id(self._key, entry.name, last_run)))
+        run = copy(entry)
+        run.options = {"task_id": task_id, **entry.options}
+        beat.Scheduler(self._app, lazy=True).apply_async(run, advance=False)
+        self.sent.append(entry.name)
+        return started
 
 
-@lru_cache(maxsize=None)
-def _scheduler(app: Any) -> Any:
-    service = ExecutorService(app, scheduler_cls=app.conf.beat_scheduler)
-    signals.beat_init.send(sender=service)
-    return service.scheduler
+def _check_entries(app: Any, names: list[str]) -> list[str]:
+    """Send those of these entries that are due, and return their names."""
+    some = _Entries(app, names)
+    _take_turn(some.tick, check_interval(app, some.checked))
+    if some.errors:
+        raise some.errors[0]
+    return some.sent
 
 
-def _tick(scheduler: Any, commit_sends: Callable[[], None]) -> None:
-    """Let a scheduler send what is due; each tick sends at most one entry."""
-    # It waits for entries that are due before the next call, or intervals would grow to those of the calls.
-    end = time.monotonic() + 0.8 * interval(scheduler.app, SCHEDULER_EVERY)
+def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
+    """Call `tick`, which returns the seconds until it is needed again, during most of an interval.
+
+    Without the waits, the intervals of entries would grow to multiples of that of the calls.
+    """
+    end = time.monotonic() + 0.8 * seconds
     for _ in range(_MOST_TICKS):
-        rest = max(scheduler.tick() or 0, 0)
-        if rest and time.monotonic() + rest > end:
-            break
+        rest = max(tick() or 0, 0)
+        if time.monotonic() + rest > end:
+            return
         time.sleep(rest)
-    commit_sends()
-    scheduler.sync()
+
+
+def _run_scheduler(app: Any) -> None:
+    """Give the application's scheduler a turn. One that raises is replaced, as `celery beat` would be."""
+    if app in _schedulers:
+        try:
+            _use_scheduler(app)
+            return
+        except Exception as error:  # its lock may have expired during a pause
+            log.warning("restarting beat_scheduler after %r", error)
+    # RedBeat derives the life of its lock from this interval, so that of a killed executor ends soon.
+    longest = interval(app, SCHEDULER_EVERY)
+    service = ExecutorService(app, max_interval=longest, scheduler_cls=app.conf.beat_scheduler)
+    _schedulers[app] = service.scheduler  # first: its module may handle the signal
+    signals.beat_init.send(sender=service)
+    _use_scheduler(app)
+
+
+def _use_scheduler(app: Any) -> None:
+    scheduler = _schedulers[app]
+    try:
+        _take_turn(scheduler.tick, interval(app, SCHEDULER_EVERY))
+        scheduler.sync()
+    except BaseException:
+        close(app)
+        raise
+
+
+def close(app: Any) -> None:
+    """Close the scheduler of an application, if this process has started one."""
+    scheduler = _schedulers.pop(app, None)
+    if scheduler is None:
+        return
+    try:
+        scheduler.close()
+    except Exception:
+        log.exception("cannot close beat_scheduler")

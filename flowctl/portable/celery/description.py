@@ -8,20 +8,24 @@ from typing import Any, Iterable
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.named_queues import named_queues
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.portable.celery.other_brokers import overriding_url
+from flowctl.portable.celery.pools import SHARING, pool_of
+from flowctl.portable.celery.support import Harmless
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
 _BROADCAST = "bcast."
 """The start of the names that kombu invents for broadcast queues, different ones in each process."""
-_SHARING_POOLS = ("thread", "gevent", "eventlet")
 
 
 def describe(target: str) -> dict[str, Any]:
     """Load an application as a worker does, and return what `discovery` reports of it.
 
     Raises:
-        LookupError: it has no tasks.
+        LookupError: it has no tasks, or its senders would not reach flowctl.
     """
     app = _load(target)
+    if problem := overriding_url(app):
+        raise LookupError(problem)
     conf = app.conf
     warnings: list[str] = []
     tasks = [task for _, task in sorted(app.tasks.items()) if not _is_built_in(task)]
@@ -54,7 +58,8 @@ def describe(target: str) -> dict[str, Any]:
         "default": name_of(conf.task_default_queue),
         "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
         "processors": processors,
-        "warnings": warnings,
+        "warnings": [text for text in warnings if not isinstance(text, Harmless)],
+        "notes": [text for text in warnings if isinstance(text, Harmless)],
     }
 
 
@@ -90,7 +95,8 @@ def _schedules_and_differences(app: Any, tasks: list[Any], processors: dict[str,
         task = app.tasks[entry.task]
         return _queue(app, task, [], entry), _socket(task)
 
-    return schedules.add_schedules(app, sockets_of, socket_of) + differences.differences(app, tasks)
+    remarks = schedules.add_schedules(app, sockets_of, socket_of)
+    return [*differences.other_applications(app), *remarks, *differences.differences(app, tasks)]
 
 
 def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:
@@ -132,7 +138,7 @@ def _collisions(texts: Iterable[str]) -> dict[str, list[str]]:
 
 def _pool(conf: Any) -> dict[str, Any]:
     """Return the keys with which tasks share a process, if they do so in Celery's pool."""
-    is_shared = any(word in str(conf.worker_pool) for word in _SHARING_POOLS)
+    is_shared = pool_of(conf) in SHARING
     calls = int(conf.worker_concurrency or 0)
     return {"calls_per_executor": calls} if is_shared and calls > 1 else {}
 

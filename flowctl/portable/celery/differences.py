@@ -5,9 +5,9 @@ Only names are reported, never values: these may contain passwords.
 
 from __future__ import annotations
 
+import os
 import re
 import sys
-import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from os.path import relpath
@@ -18,11 +18,14 @@ from celery.utils.dispatch import Signal
 from celery.worker.control import Panel
 from kombu.common import Broadcast
 
-from celery import Task, signals
+from celery import Task, _state, signals
+from celery.beat import PersistentScheduler
 from flowctl.portable.celery import beat, support
+from flowctl.portable.celery.handlers import has_handlers, is_foreign
 from flowctl.portable.celery.named_queues import python_files
+from flowctl.portable.celery.other_brokers import uses_flowctl
 from flowctl.portable.celery.publishing import REDIS_OPTIONS
-from flowctl.portable.celery.support import FEATURES, SAME, effect_of
+from flowctl.portable.celery.support import FEATURES, SAME, Harmless, effect_of
 
 _MOST_NAMES = 3
 _FAMILIES = ("beat_", "broker_", "result_", "task_", "worker_")
@@ -46,6 +49,12 @@ _IN_CODE = {
         rb"|shutdown|heartbeat|pool_\w+|\w+_consumer|\w+_events|revoke_by_stamped_headers)\("
         rb"|\bcelery\.app\.control import\b"
     ),
+    "connections of kombu": re.compile(
+        rb"\bkombu\.(?:connection\.)?Connection\("
+        rb"|\bfrom kombu(?:\.connection)? import (?:\([^)]*|[^\n]*)\b(?:Broker)?Connection\b"
+        rb"|\.connection(?:_for_\w+)?\([^)]*\btransport="
+    ),
+    "queue lengths in Redis": re.compile(rb"\.llen\("),
     "event receivers": re.compile(
         rb"\bevents\.(?:Receiver|State)\(|\bEventReceiver\(|\bsend_event\("
     ),
@@ -53,15 +62,28 @@ _IN_CODE = {
 
 
 def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
-    """Return one sentence for each effect, with everything in the application that has it."""
+    """Return one sentence for each effect, with everything in the application that has it; `Harmless` ones last."""
     found: dict[str, list[str]] = {}
-    uses = (*_settings(app), *_task_options(app, tasks), *_signals())
+    uses = (*_settings(app), *_task_options(app, tasks), *_signals(app))
     for name, effect in uses:
         found.setdefault(effect, []).append(name)
-    for feature, names in (*_extensions(app), *_queues(app), *_connections(app), *_code()):
+    for feature, names in (
+        *_extensions(app),
+        *_schedulers(app),
+        *_queues(app),
+        *_connections(app),
+        *_code(),
+    ):
         if names:
             found.setdefault(FEATURES[feature], []).append(f"{feature} ({_some(names)})")
-    return [f"{', '.join(names)}: {effect}" for effect, names in found.items() if effect != SAME]
+    found.pop(SAME, None)
+    sentences = [_sentence(names, effect) for effect, names in found.items()]
+    return sorted(sentences, key=lambda sentence: isinstance(sentence, Harmless))
+
+
+def _sentence(names: Sequence[str], effect: str) -> str:
+    text = f"{', '.join(names)}: {effect}"
+    return Harmless(text) if isinstance(effect, Harmless) else text
 
 
 def _some(names: Sequence[str]) -> str:
@@ -105,37 +127,35 @@ def _task_options(app: Any, tasks: Sequence[Any]) -> Iterator[tuple[str, str]]:
                 yield f"{option} ({_some(names)})", effect
 
 
-def _signals() -> Iterator[tuple[str, str]]:
+def _signals(app: Any) -> Iterator[tuple[str, str]]:
+    sent = signals.beat_init if beat.has_scheduler(app) else None
     for name, signal in vars(signals).items():
-        if isinstance(signal, Signal) and _has_handlers(signal):
+        if isinstance(signal, Signal) and signal is not sent and has_handlers(signal):
             yield f"signal {name}", effect_of(name, support.SIGNALS)
-
-
-def _has_handlers(signal: Any) -> bool:
-    handlers = (item() if isinstance(item, weakref.ref) else item for _, item in signal.receivers)
-    return any(handler and _is_foreign(handler) for handler in handlers)
-
-
-def _is_foreign(code: object) -> bool:
-    """Return whether a function or class is neither Celery's nor flowctl's."""
-    package = str(getattr(code, "__module__", "")).partition(".")[0]
-    return package not in ("celery", "flowctl", "agentd")
 
 
 def _extensions(app: Any) -> Iterator[tuple[str, list[str]]]:
     steps = (step for some in app.steps.values() for step in some)
     yield "bootsteps", sorted(getattr(step, "__name__", str(step)) for step in steps)
-    yield "remote control commands", [name for name, f in Panel.data.items() if _is_foreign(f)]
+    yield "remote control commands", [name for name, f in Panel.data.items() if is_foreign(f)]
     settings: Any = getattr(sys.modules.get("django.conf"), "settings", None)
     backends = getattr(settings, "TASKS", {}) if settings and settings.configured else {}
-    yield "django.tasks", ["TASKS"] if "flowctl.django." in str(backends) else []
+    yield support.WITHOUT_DJANGO_TASKS, ["TASKS"] if "flowctl.django." in str(backends) else []
+
+
+def _schedulers(app: Any) -> Iterator[tuple[str, list[str]]]:
+    chosen = beat.scheduler_class(app)
+    settings = [str(key) for key in app.conf if "redbeat_" in str(key).lower()]
+    if any(base.__module__.startswith("redbeat.") for base in chosen.__mro__):
+        has_url = any(key.lower().endswith("redbeat_redis_url") for key in settings)
+        yield "RedBeat without its own URL", [] if has_url else ["broker_url"]
     if beat.has_scheduler(app):
         return
+    if chosen is not PersistentScheduler and issubclass(chosen, PersistentScheduler):
+        yield "subclass of PersistentScheduler", [chosen.__name__]
+    yield "RedBeat", settings or (["import redbeat"] if "redbeat" in sys.modules else [])
     if "django_celery_beat.models" in sys.modules:
         yield "django-celery-beat", ["INSTALLED_APPS"]
-    if app.conf.beat_schedule:
-        both = (signals.before_task_publish, signals.after_task_publish)
-        yield "publish signals of schedules", [one.name for one in both if _has_handlers(one)]
 
 
 def _queues(app: Any) -> Iterator[tuple[str, list[str]]]:
@@ -153,12 +173,23 @@ def _queues(app: Any) -> Iterator[tuple[str, list[str]]]:
 
 
 def _connections(app: Any) -> Iterator[tuple[str, list[str]]]:
-    if "flowctl" not in str(app.conf.broker_transport):
+    if not uses_flowctl(app):
         yield "another transport", ["broker_transport"]
+    variable = "CELERY_RESULT_BACKEND"  # it overrides the setting
+    backend = f"the variable {variable}" if os.environ.get(variable) else "result_backend"
     if beat.other_backend(app):
-        yield "another result backend", ["result_backend"]
+        yield "another result backend", [backend]
     elif str(app.conf.result_backend).startswith("rpc"):
-        yield "rpc results", ["result_backend"]
+        yield "rpc results", [backend]
+
+
+def other_applications(app: Any) -> list[str]:
+    """Return a warning if the process has further applications, whose tasks do not go to flowctl."""
+    others = [other for other in _state._get_active_apps() if other is not app]  # noqa: SLF001
+    # Celery makes the application "default" itself.
+    names = {str(other.main) for other in others if not uses_flowctl(other)} - {"default"}
+    feature = "another application"
+    return [f"{feature} ({_some(sorted(names))}): {FEATURES[feature]}"] if names else []
 
 
 def _code() -> Iterator[tuple[str, list[str]]]:

@@ -11,15 +11,18 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any, Callable
 
-from celery import Task
+from celery import Task, signals
 from celery.schedules import crontab, schedule
 from flowctl.portable.celery import beat
+from flowctl.portable.celery.handlers import has_handlers
 from flowctl.portable.celery.messages import pack_arguments
 from flowctl.portable.celery.names import name_of
 from flowctl.portable.celery.publishing import parameters_of, priority_in
+from flowctl.portable.celery.support import Harmless
 
 _OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"}
 """The options of an entry that a schedule can express."""
+_OF_PUBLISHING = (signals.before_task_publish, signals.after_task_publish, signals.task_sent)
 SocketsOf = Callable[[str], "dict[str, Any]"]
 SocketOf = Callable[[Any], "tuple[str, dict[str, Any]]"]
 
@@ -32,39 +35,52 @@ def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[
     """
     place = f"{beat.PROCESSOR}.{beat.SOCKET}"
     if beat.has_scheduler(app):
-        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, beat.SCHEDULER_EVERY, None)
-        return [f"beat_scheduler: it runs in {place}, so its entries are not listed as schedules"]
+        socket = _beat_socket(beat.interval(app, beat.SCHEDULER_EVERY), None)
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = {**socket, "timeout": beat.SCHEDULER_TIMEOUT}
+        remark = f"beat_scheduler: it runs in {place}, so its entries are not listed as schedules"
+        return [Harmless(remark)]
+    entries = beat.entries(app)
     reasons: dict[str, list[str]] = {}
-    for name, entry in beat.entries(app).items():
+    for name, entry in entries.items():
         if reason := _reason_for_code(app, entry):
             reasons.setdefault(reason, []).append(name)
         else:
             queue, keys = socket_of(entry)
             _add_schedule(app, entry, sockets_of(queue), keys)
-    if names := sorted(name for some in reasons.values() for name in some):
-        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, beat.CHECK_EVERY, names)
+    names = sorted(name for some in reasons.values() for name in some)
+    every = beat.check_interval(app, [entries[name] for name in names])
+    if names:
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(every, names)
     return [
-        f"beat_schedule {', '.join(some)} ({reason}): sent by the application's code in {place}, "
-        f"up to {beat.interval(app, beat.CHECK_EVERY):g} s late, and not listed as schedules"
+        Harmless(
+            f"beat_schedule {', '.join(some)} ({reason}): sent by the application's code in {place}, "
+            f"up to {every:g} s late, and not listed as schedules"
+        )
         for reason, some in reasons.items()
     ]
 
 
-def _beat_socket(app: Any, seconds: float, names: list[str] | None) -> dict[str, Any]:
+def _beat_socket(every: float, names: list[str] | None) -> dict[str, Any]:
     payload = pack_arguments([], {"names": names}, (), {"task": beat.TASK})
-    every = beat.interval(app, seconds)
     return {"task": beat.TASK, "every": every, "overlap": "skip", "payload": payload}
 
 
 def _reason_for_code(app: Any, entry: Any) -> str:
     """Return why only the application can send an entry; an empty text if a schedule can."""
-    task, options = app.tasks.get(entry.task), entry.options
+    task = app.tasks.get(entry.task)
     if times_of(entry.schedule) is None:
         return f"schedule class {type(entry.schedule).__name__}"
     if task is None:
         return "a task of another application"
     if type(task).apply_async is not Task.apply_async:
         return "a task that overrides apply_async"
+    if handled := [signal.name for signal in _OF_PUBLISHING if has_handlers(signal)]:
+        return f"a handler of {handled[0]}"
+    return _reason_in_message(entry)
+
+
+def _reason_in_message(entry: Any) -> str:
+    options = entry.options
     if others := sorted(options.keys() - _OPTIONS):
         return f"option {', '.join(others)}"
     if not _is_json([entry.args or (), entry.kwargs, options]):

@@ -1,7 +1,7 @@
 """What each setting and feature of Celery does in flowctl: the tables of `plan` and of the reference. Pure.
 
 Each key is a list of names, in which `*` stands for any text; the first match counts. Each value is the
-effect here with what to do, or `SAME`.
+effect here with what to do, or `SAME`. An effect counts as dangerous unless it is marked as `Harmless`.
 """
 
 from __future__ import annotations
@@ -9,24 +9,31 @@ from __future__ import annotations
 from collections.abc import Mapping
 from fnmatch import fnmatchcase
 
+
+class Harmless(str):
+    """An effect that cannot lose, repeat or change work."""
+
+    __slots__ = ()
+
+
 SAME = ""
-_ACKS = (
+_ACKS = Harmless(
     "no effect: a call is acknowledged after its outcome is stored, and runs again if its worker "
     "or host dies; make tasks safe to repeat"
 )
 _FAILED = "no effect: a failed call is kept as a dead letter; repeat it with `flowctl errors retry`"
-_KILLED = (
+_KILLED = Harmless(
     "no effect: a call whose executor is killed has three attempts, and then fails with "
     "WorkerLostError; make tasks safe to repeat"
 )
-_COMPRESSED = "no effect: values are stored as they are; remove it"
+_COMPRESSED = Harmless("no effect: values are stored as they are; remove it")
 _EVENTS = (
     "no effect: no events are sent, so Flower and `celery events` show nothing; "
     "use `flowctl ui`, `flowctl events` or /metrics"
 )
 _NO_WORKER = "no effect: Celery's worker does not run"
 _EXPIRES = "no effect: results are kept as long as calls; set that with `flowctl gc --keep`"
-_OTHER_STORE = "no effect: it configures other result backends; remove it"
+_OTHER_STORE = Harmless("no effect: it configures other result backends; remove it")
 OF_OWN_BACKEND = (_EXPIRES, _OTHER_STORE)
 """The effects that do not apply to an application with another result backend."""
 
@@ -51,16 +58,18 @@ SETTINGS = {
     "task_reject_on_worker_lost task_retry_on_worker_lost": _KILLED,
     "task_compression result_compression": _COMPRESSED,
     "task_default_delivery_mode task_default_queue_type task_create_missing_queue_* "
-    "worker_detect_quorum_queues broker_native_delayed_delivery_queue_type": (
+    "worker_detect_quorum_queues broker_native_delayed_delivery_queue_type": Harmless(
         "no effect: flowctl's queues and delays are always durable; remove it"
     ),
-    "task_send_sent_event worker_send_task_events event_*": _EVENTS,
+    "task_send_sent_event worker_send_task_events event_*": Harmless(_EVENTS),
     "broker_pool_limit broker_pool_acquire_timeout": SAME,
-    "broker_transport_options": (
+    "broker_transport_options": Harmless(
         "only `network` has an effect, and `priority_steps` or `queue_order_strategy`, with which low "
         "numbers come first as in Redis; remove the other options"
     ),
-    "broker_*": "no effect: senders and workers use flowctl's settings; keep it only for the way back",
+    "broker_*": Harmless(
+        "no effect: senders and workers use flowctl's settings; keep it only for the way back"
+    ),
     "result_backend result_serializer result_extended result_cache_max "
     "result_chord_join_timeout": SAME,
     "result_expires result_failure_expires result_chord_expires": _EXPIRES,
@@ -71,39 +80,42 @@ SETTINGS = {
         "a crontab that is over 30 s late is skipped, whatever the deadline; "
         "set `catchup: once` of its socket to run it"
     ),
-    "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*": (
+    "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*": Harmless(
         "no effect: flowctl's scheduler keeps the last runs in its database; remove it"
     ),
     "worker_concurrency worker_disable_rate_limits worker_hijack_root_logger "
     "worker_log_format worker_log_datefmt worker_task_log_*": SAME,
-    "worker_pool": (
-        "executors replace the pool: each is a process, with threads instead of greenlets; "
-        "set `calls_per_executor`"
+    "worker_pool": Harmless(
+        "executors replace the pool; with threads, gevent or eventlet, each runs worker_concurrency "
+        "tasks at once: in greenlets if the application patches itself, else in threads"
     ),
-    "worker_autoscaler": "no effect; set `scale` of the processors",
-    "worker_max_tasks_per_child worker_max_memory_per_child": (
-        "no effect: executors are not replaced between calls; set `memory` of the processors as a limit"
+    "worker_autoscaler": Harmless("no effect; set `scale` of the processors"),
+    "worker_max_tasks_per_child worker_max_memory_per_child": Harmless(
+        "executors are replaced as in Celery, but each new one imports the application, which takes "
+        "longer than a fork"
     ),
     "worker_prefetch_multiplier worker_disable_prefetch worker_eta_task_limit "
-    "worker_enable_prefetch_count_reduction": (
+    "worker_enable_prefetch_count_reduction": Harmless(
         "no effect: workers prefetch by the duration of the calls, and delayed calls wait in the database"
     ),
-    "worker_soft_shutdown_timeout worker_enable_soft_shutdown_on_idle": (
+    "worker_soft_shutdown_timeout worker_enable_soft_shutdown_on_idle": Harmless(
         "no effect: a stopping worker finishes its calls; limit that with `agentd --drain-timeout`"
     ),
-    "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss": (
+    "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss": Harmless(
         "no effect: a call that has ended is never run again, and a running one continues; remove it"
     ),
     "worker_direct": "no effect: workers have no queues; route to a queue, and set `hosts` of its processor",
-    "worker_state_db": "no effect: revocations are stored in flowctl's database; remove it",
-    "worker_enable_remote_control control_*": (
+    "worker_state_db": Harmless(
+        "no effect: revocations are stored in flowctl's database; remove it"
+    ),
+    "worker_enable_remote_control control_*": Harmless(
         "no effect: revoke, ping and inspect are answered from flowctl's database; remove it"
     ),
-    "worker_redirect_stdouts* worker_log_color": (
+    "worker_redirect_stdouts* worker_log_color": Harmless(
         "no effect: logs and prints are recorded with their call; read them with `flowctl logs`"
     ),
     "worker_agent worker_consumer worker_lost_wait worker_pool_* worker_proc_alive_timeout "
-    "worker_timer*": f"{_NO_WORKER}; remove it",
+    "worker_timer*": Harmless(f"{_NO_WORKER}; remove it"),
 }
 
 TASK_OPTIONS = {
@@ -128,13 +140,17 @@ SIGNALS = {
     "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down worker_shutdown": (
         "sent in each executor, not once for a worker, and the handler cannot send tasks; make it safe to repeat"
     ),
-    "task_received": "sent right before a task starts, not when a delayed one is published; nothing to do",
+    "task_received": Harmless(
+        "sent right before a task starts, not when a delayed one is published; nothing to do"
+    ),
     "task_rejected": "`message` is the input of the call as bytes; read it as JSON",
     "heartbeat_sent": "never sent; use /health of agentd for probes",
     "worker_before_create_process eventlet_pool_*": "never sent; use worker_process_init",
     "beat_init beat_embedded_init": "never sent, except beat_init to another beat_scheduler",
 }
 
+WITHOUT_DJANGO_TASKS = "django.tasks"
+"""The feature whose warning does not apply to a network that has these tasks too."""
 FEATURES = {
     "bootsteps": f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown",
     "remote control commands": "they cannot be called; make them tasks",
@@ -162,16 +178,30 @@ FEATURES = {
     "another transport": (
         'senders with these settings do not reach flowctl; set broker_transport = "flowctl.celery:Transport"'
     ),
+    "another application": (
+        "its tasks go to its own broker, where flowctl does not run them; "
+        "set its broker_transport too, unless that broker keeps its workers"
+    ),
+    "connections of kombu": (
+        "they reach their own broker, where flowctl runs no task; use app.connection() for tasks"
+    ),
+    "queue lengths in Redis": (
+        "flowctl's tasks are not in these lists; use queue_declare(passive=True) of a channel"
+    ),
     "django-celery-beat": (
         "the entries in its tables do not run; set beat_scheduler to the scheduler that "
         "`celery beat --scheduler` names"
     ),
-    "django.tasks": (
-        "a task of Celery cannot enqueue them, and they cannot send Celery's tasks; "
-        "use one kind for tasks that send each other"
+    "RedBeat": ('the entries in Redis do not run; set beat_scheduler = "redbeat.RedBeatScheduler"'),
+    "RedBeat without its own URL": (
+        "it keeps its entries in the old broker; keep that Redis, and name it in redbeat_redis_url"
     ),
-    "publish signals of schedules": (
-        "not sent for the schedules of sockets; do that work in task_prerun if it is needed there"
+    "subclass of PersistentScheduler": (
+        "its methods are not called, and only beat_schedule runs; derive it from celery.beat.Scheduler"
+    ),
+    WITHOUT_DJANGO_TASKS: (
+        "they and Celery's tasks can send each other only within one network; "
+        "give both --celery and --django, or name both in one recipe"
     ),
 }
 UNKNOWN = "unknown to this version of flowctl; it has no effect if only Celery's worker or broker reads it"

@@ -229,6 +229,8 @@ class _Watcher:
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
         for warning in plans[0].warnings if is_first else ():
             self._report(Status(f"warning: {warning}"))
+        for note in plans[0].recipe.notes if is_first else ():
+            self._report(Status(f"harmless: {note}"))
         since = health.before(control)
         applying.carry_out(control, plans)
         self._since, self._waits_for = since, ""

@@ -27,6 +27,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
 from flowctl.model.summaries import AffectedWork
+from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services import change_log
@@ -74,6 +75,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The files of its projects, which a plan has read and `apply` stores."""
     warnings: tuple[str, ...] = ()
     """What the import of its application has shown."""
+    notes: tuple[str, ...] = ()
+    """The same, as far as it is harmless."""
     unset_variables: frozenset[str] = frozenset()
     """Those that its application looks up, and that have no value."""
 
@@ -132,8 +135,14 @@ def _complete(text: str, source: str, folder: Path) -> Recipe:
 
 def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
     """Return a recipe with what the import of its applications has shown."""
+    warnings = list(dict.fromkeys(discovery.warnings))
+    if any(processor.source.django for processor in recipe.spec.processors):
+        warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
     return msgspec.structs.replace(
-        recipe, warnings=tuple(discovery.warnings), unset_variables=frozenset(discovery.unset)
+        recipe,
+        warnings=tuple(warnings),
+        notes=tuple(discovery.notes),
+        unset_variables=frozenset(discovery.unset),
     )
 
 

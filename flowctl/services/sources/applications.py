@@ -43,6 +43,7 @@ class Discovery:
         """Whether it runs in a private instance, which may have the whole shell."""
         self.network = ""
         self.warnings: list[str] = []
+        self.notes: list[str] = []
         self.unset: set[str] = set()
         """The variables that the applications look up, and that have no value."""
 
@@ -57,6 +58,7 @@ class Discovery:
         hidden = {*(shell if spec.env_file else ()), *filter(_is_of_flowctl, os.environ)}
         environ = {name: value for name, value in os.environ.items() if name not in hidden} | given
         report = probe(source, environ, spec.interpreter)
+        self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = report.description.network

@@ -36,6 +36,8 @@ class Description(Struct, frozen=True, kw_only=True):
     processors: dict[str, dict[str, Any]] = {}
     """As in a recipe."""
     warnings: list[str] = []
+    notes: list[str] = []
+    """The differences from Celery that cannot lose, repeat or change work."""
 
 
 class Report(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,9 @@ from flowctl.text.formatting import printable
 def plan_lines(found: Plan) -> list[Line]:
     """Return the lines of a plan; warnings and what it affects come first, as the rest may need scrolling."""
     warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
-    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected))]
+    changes = _lines(plan_text(found.changes, found.waiting, found.affected))
+    notes = [line(f"harmless: {printable(note)}") for note in found.recipe.notes]
+    return [*warnings, *changes, *notes]
 
 
 def changes_lines(changes: Changes) -> list[Line]:

@@ -1,0 +1,65 @@
+"""The ways in which a task can reach another broker although `broker_transport` is flowctl's."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable
+from typing import Any
+
+_URL_SETTINGS = ("broker_url", "broker_write_url", "broker_read_url")
+log = logging.getLogger("flowctl.celery")
+
+
+def uses_flowctl(app: Any) -> bool:
+    """Return whether the settings of an application name flowctl's transport."""
+    return "flowctl" in str(app.conf.broker_transport)
+
+
+def overriding_url(app: Any) -> str:
+    """Return an error message if a URL replaces flowctl's transport; else an empty text."""
+    for setting in _URL_SETTINGS if uses_flowctl(app) else ():
+        if scheme := scheme_with_transport(getattr(app.conf, setting)):
+            variable = f"CELERY_{setting.upper()}"
+            name = variable if os.environ.get(variable) else setting
+            return (
+                f'{name} begins with "{scheme}://", which overrides broker_transport, so tasks go to '
+                f"that broker instead of flowctl: remove {name}"
+            )
+    return ""
+
+
+def scheme_with_transport(urls: Any) -> str:
+    """Return the scheme of the first URL if it has a plus sign: kombu then ignores the transport that it is given.
+
+    >>> scheme_with_transport(["redis+socket:///run/redis"]), scheme_with_transport("amqp://a+b@c")
+    ('redis+socket', '')
+    """
+    first = urls if isinstance(urls, str) else next(iter(urls or ()), "")
+    scheme, separator, _ = str(first).partition(";")[0].partition("://")
+    return scheme if separator and "+" in scheme else ""
+
+
+def watched(send: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap `send_task_message` of an application, so that it logs each task that it gives to another broker."""
+    if send.__module__ == __name__:
+        return send
+
+    def send_task_message(
+        producer: Any, name: str, message: Any, *args: Any, **options: Any
+    ) -> Any:
+        sent = send(producer, name, message, *args, **options)
+        connection = producer.connection
+        driver = connection.transport.driver_type
+        if isinstance(driver, str) and driver != "flowctl":  # tests have mocks
+            task_id = message.properties.get("correlation_id")
+            log.warning(
+                "the task %s[%s] was sent to %s, where flowctl does not run it; "
+                "use a connection of app.connection()",
+                name,
+                task_id,
+                connection.as_uri(),
+            )
+        return sent
+
+    return send_task_message
