@@ -18,7 +18,11 @@ app.conf.update(
     broker_transport="flowctl.celery:Transport",
     result_backend="flowctl://",
     accept_content=["json", "pickle"],
-    task_queues=[Queue("celery"), Queue("threads", Exchange("media", "topic"), "image.#")],
+    task_queues=[
+        Queue("celery"),
+        Queue("threads", Exchange("media", "topic"), "image.#"),
+        Queue("mail.bulk"),
+    ],
     task_routes={"routed": {"queue": "threads"}},
     worker_concurrency=2,
 )
@@ -127,6 +131,12 @@ def send_in_thread(queue: str) -> list[str]:
 @app.task(name="wait_for_child")
 def wait_for_child() -> Any:
     return add.apply_async((1, 2), queue="threads").get(disable_sync_subtasks=False)
+
+
+@app.task(name="length")
+def length(queue: str) -> int:
+    with app.connection_or_acquire() as connection:
+        return connection.default_channel.queue_declare(queue, passive=True).message_count
 
 
 @app.task(name="revoke")

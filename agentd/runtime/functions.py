@@ -174,6 +174,10 @@ class Python:
         flush()
 
     def _load(self, setup: dict[str, Any]) -> types.ModuleType:
+        if setup.get("celery") or setup.get("django"):
+            from .django_tasks.enqueuing import Enqueuer
+
+            self.sends.django = Enqueuer(self.sends, setup["place"]["prefix"])
         if setup.get("celery"):
             from .celery_tasks.application import Application
 
@@ -188,8 +192,9 @@ class Python:
             load(setup["django"])
             from .django_tasks.project import Project
 
-            self._application, self._name = Project(setup, self.sends), setup["django"]
-            self.sends.django = self._application
+            self._application, self._name = Project(setup), setup["django"]
+            if not self.is_shared:  # the applications of a test are left alone
+                self._application.connect_celery(self.sends.django)
             return types.ModuleType(self._name)
         if setup["kind"] != "code":
             return importlib.import_module(self._name)

@@ -56,7 +56,7 @@ class Sends(sending.Dispatcher):
         self.tasks: list[Any] = []
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
         self.django: Any = None
-        """The project, if the tasks are those of `django.tasks`."""
+        """What the backend for `django.tasks` uses, if the tasks are those of Django or Celery."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
@@ -122,9 +122,11 @@ class Sends(sending.Dispatcher):
         return SentCall(call_id)
 
     def django_tasks(self) -> Any:
-        """Return the project of this processor."""
+        """Return the object that enqueues Django's tasks."""
         if self.django is None:
-            raise RuntimeError("in an executor, only the tasks of django.tasks can use its backend")
+            raise RuntimeError(
+                "in an executor, only tasks of Django and Celery can use django.tasks"
+            )
         return self.django
 
     def _socket(self, task: Any) -> str:

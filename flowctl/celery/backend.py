@@ -7,14 +7,21 @@ from typing import Any
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import raise_outage
-from flowctl.errors import Unavailable
+from flowctl.errors import Misconfigured, Unavailable
 from flowctl.portable.celery.entries import Entry, TaskRecord
+from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.states import RecordBackend
 from flowctl.services.calls import task_records
 
 
 class Backend(RecordBackend):
     """The value of `result_backend`."""
+
+    def __init__(self, app: Any, **options: Any) -> None:
+        # With such a URL, this is the first code of flowctl that a sender runs.
+        if problem := overriding_url(app):
+            raise Misconfigured(problem)
+        super().__init__(app, **options)
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return the outcomes and entries with these IDs."""

@@ -9,24 +9,23 @@ from typing import Any
 from celery import _state
 from msgspec import structs
 
+from flowctl.celery import probes
 from flowctl.celery.call_ids import unused_call_id, with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.groups import GroupSender, Send
-from flowctl.celery.outages import Unconfirmed, raise_outage
-from flowctl.clock import within
-from flowctl.errors import BrokerUnavailable, Denied, Refused, Unavailable
+from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
+from flowctl.errors import BrokerUnavailable, Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.ids import CallId
 from flowctl.portable.celery import channel
 from flowctl.portable.celery.messages import CELERY
 from flowctl.portable.celery.names import call_id_of
+from flowctl.portable.celery.other_brokers import uses_flowctl
 from flowctl.portable.celery.publishing import TaskMessage
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
-from flowctl.services.control import current_revision
 
-_PROBE_TIMEOUT = 1.0
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -36,11 +35,11 @@ class Channel(channel.Channel):
     def application(self, task: str) -> Any:
         """Return the application that most likely sends: kombu does not name it, and threads have no current one."""
         apps = [_state.get_current_app(), *_state._get_active_apps()]  # noqa: SLF001
-        options = self.connection.client.transport_options
+        options = self.transport.client.transport_options
         return max(
             apps,
             key=lambda app: (
-                app.configured and "flowctl" in str(app.conf.broker_transport),
+                app.configured and uses_flowctl(app),
                 app.configured
                 and app.conf.broker_transport_options.get("network") == options.get("network"),
                 task in app._tasks,  # noqa: SLF001 - `tasks` would finalize it
@@ -95,6 +94,8 @@ class Channel(channel.Channel):
         """Answer a command of `app.control` from the state of the cluster."""
         from flowctl.services.calls import cancellations, celery_control  # few senders need them
 
+        if command["method"] == "ping":  # without the broker, no worker is of use
+            probes.check_servers(self.transport.client.connect_timeout, Outage)
         control = CLUSTER.session.control
 
         def revoke(call_id: CallId, interrupts: bool) -> None:
@@ -104,6 +105,16 @@ class Channel(channel.Channel):
 
         network = CLUSTER.network(self.application(""))
         return celery_control.answer(control, network, command, revoke)
+
+    def count(self, queue: str) -> tuple[int, int] | None:
+        """Return the numbers of a queue from the backlog."""
+        from flowctl.services.queues import celery_queues  # few senders need it
+
+        try:
+            network = CLUSTER.network(self.application(""))
+            return celery_queues.count(CLUSTER.session.control, network, queue)
+        except Unavailable as error:
+            raise_outage(error)
 
     def _purge(self, queue: str) -> int:
         from flowctl.services.calls import celery_control  # few senders need it
@@ -121,17 +132,26 @@ class Transport(channel.Transport):
     Channel = Channel
     recoverable_connection_errors = (Unconfirmed,)
 
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        # After an outage, kombu would switch to the next of several URLs, and to its transport.
+        client.alt = []
+        client.cycle = None
+
     def establish_connection(self) -> Any:
-        """Check the server whose outage a send has met: kombu makes the pauses of `retry_policy` only between these."""
+        """Check the servers for a health check, or after an outage: kombu pauses only between these calls."""
         release, is_broker = vars(self.client).get("flowctl_outage", (None, False))
-        if release == self.client.release:
-            try:
-                with suppress(Denied), within(_PROBE_TIMEOUT):  # a refusal is an answer
-                    control = CLUSTER.session.control
-                    if is_broker:
-                        control.broker.depth(["flowctl.probe"])
-                    else:
-                        current_revision(control)
-            except Unavailable as error:
-                raise_outage(error, Unconfirmed)
+        if probes.is_health_check(self.client):
+            probes.check_servers(self.client.connect_timeout, Unconfirmed)
+        elif release == self.client.release:
+            probes.check_recovery(of_broker=is_broker)
         return super().establish_connection()
+
+    def verify_connection(self, connection: Any) -> bool:
+        """Return whether a connection is still of use; only a health check reaches the servers for that."""
+        try:
+            if probes.is_health_check(self.client):
+                probes.check_servers(self.client.connect_timeout, Unconfirmed)
+        except Unavailable:
+            return False
+        return True

@@ -60,7 +60,7 @@ def test_schedules_run_and_sends_are_drawn(tmp_path: Path, monkeypatch: pytest.M
     try:
         plan = cluster.flowctl("apply", "--celery", "shop:app", "--wait", "-o", "json")
         subjects = [text.partition(": ")[0] for text in json.loads(plan)["warnings"]]
-        assert subjects[:2] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
+        assert subjects[-2:] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
         cluster.flowctl("schedule", "fire", "celery.first-monday")
         expected = {
             f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")
@@ -68,5 +68,61 @@ def test_schedules_run_and_sends_are_drawn(tmp_path: Path, monkeypatch: pytest.M
         until(lambda: sends() == {*expected, "celery-beat.check sends celery.shop-note"}, "sends")
         until(lambda: notes.read_text().count("own") == 2, "both runs of the custom schedule")
         assert set(notes.read_text().split()) == {"3", "7", "own"}
+    finally:
+        cluster.stop()
+
+
+STORED = """
+from celery import Celery, beat
+
+app = Celery("shop", backend="flowctl://")
+app.conf.update(
+    broker_transport="flowctl.celery:Transport", beat_max_loop_interval=0.5, worker_concurrency=1,
+    beat_scheduler="shop:Stored", task_acks_late=True, task_default_priority=5,
+)
+
+@app.task
+def note(value):
+    with open({notes!r}, "a") as file:
+        print(value, file=file)
+
+class Stored(beat.Scheduler):
+    def setup_schedule(self):
+        for queue in ("unknown", "celery"):
+            self.add(name=queue, task="shop.note", args=["ran"], schedule=0.3, options=dict(queue=queue))
+
+    def apply_entry(self, entry, producer=None):
+        note(entry.name)
+        super().apply_entry(entry, producer)
+
+    def close(self):
+        note("closed")
+"""
+
+
+def test_a_refused_entry_is_reported_and_the_others_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (project := tmp_path / "project").mkdir()
+    (notes := tmp_path / "notes").touch()
+    (project / "shop.py").write_text(STORED.format(notes=str(notes)))
+    monkeypatch.chdir(project)
+    cluster = Cluster(tmp_path / "home").start()
+
+    def count(word: str) -> int:
+        return notes.read_text().split().count(word)
+
+    try:
+        messages = cluster.invoke("apply", "--celery", "shop:app", "--wait").stderr
+        warnings, _, harmless = messages.partition("harmless differences from Celery:")
+        assert "warning: task_default_priority: " in warnings
+        assert "\n  task_acks_late: " in harmless
+        until(lambda: count("unknown") >= 3, "three refused sends")
+        cluster.flowctl("stop", "processor", "celery-beat", "--wait")
+        until(lambda: count("closed") == 1, "the scheduler is closed")
+        until(lambda: count("ran") == count("celery") >= 2, "each send of the other entry runs")
+        assert 'shop.note was not sent: cannot send to the queue \\"unknown' in cluster.flowctl(
+            "ls", "calls", "-o", "json"
+        )
     finally:
         cluster.stop()

@@ -19,7 +19,7 @@ from typing import Any
 import celery
 import pytest
 from celery import Celery, exceptions, group
-from kombu.exceptions import OperationalError
+from kombu.exceptions import ChannelError, OperationalError
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
@@ -372,9 +372,29 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     assert time.monotonic() - began < TIMEOUT
     assert control.ping(["celery@elsewhere"]) == []
     assert "add" in control.inspect([name]).registered()[name]
-    assert "celery" in [queue["name"] for queue in control.inspect().active_queues()[name]]
+    active = {queue["name"] for queue in control.inspect().active_queues()[name]}
+    assert {"celery", "mail.bulk"} <= active
     with pytest.raises(Refused, match="flowctl scale"):
         control.pool_grow()
+
+
+@pytest.mark.quick
+def test_queues_have_their_length(tasks: Any, cluster: Cluster) -> None:
+    cluster.flowctl("pause", "processor", "threads", "--wait")
+    try:
+        results = [tasks.routed.apply_async(priority=number) for number in (0, 9)]
+        results.append(tasks.add.apply_async((1,), queue="threads"))
+        tasks.routed.apply_async(countdown=3600)
+        with tasks.app.connection().ensure_connection(max_retries=0) as connection:
+            channel = connection.default_channel
+            assert channel.queue_declare("threads", passive=True)[:2] == ("threads", 3)
+            assert channel.queue_declare("threads", durable=True).message_count == 3
+            with pytest.raises(ChannelError, match="NOT_FOUND"):
+                channel.queue_declare("unknown", passive=True)
+        assert tasks.length.delay("threads").get(TIMEOUT) == 3
+    finally:
+        cluster.flowctl("resume", "processor", "threads")
+    assert [result.get(TIMEOUT) for result in results] == [{}, {}, 1]
 
 
 @pytest.mark.quick

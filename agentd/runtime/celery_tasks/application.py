@@ -17,10 +17,13 @@ from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import OTHER_TASKS
 
+from .. import greenlets
 from ..origins import may_act_for_running_call
+from ..running_call import current
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
+from .lifetime import Lifetime
 from .received import announce, report_unknown
 from .task_requests import request_of
 from .task_run import SOFT_LIMIT, TaskRun
@@ -44,8 +47,11 @@ class Application:
         """Whether `SOFT_LIMIT` is handled."""
         self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
         self.app = load(setup["celery"], self._prepare)
+        self._lifetime = Lifetime(self.app.conf)
         self._worker = Worker(self.app, place["processor"], self._calls)
         self._worker.start(is_shared=is_shared)
+        if self._calls > 1:
+            greenlets.prepare_many_calls()
         for name, task in self.app.tasks.items():
             self._build_tracer(name, task)
         if self.has_signal:
@@ -53,11 +59,11 @@ class Application:
         self._worker.announce()
 
     def _prepare(self, app: Any) -> None:
-        transport.install(app, self)
+        transport.install(app, self.running)
         self.has_backend = results.install(
             app, lambda: self.running("use the result backend").stored
         )
-        beat.register(app, lambda: self.running("send").stored.flush())
+        beat.register(app, lambda: self.running("send").outbox.raise_refusal())
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.
@@ -67,7 +73,7 @@ class Application:
     def _raise_time_limit(self, _number: int, _frame: Any) -> None:
         if self._only and self._only.error:
             error, self._only.error = self._only.error, None
-            raise error
+            greenlets.raise_in_task(error)
 
     def task(self, name: str) -> CeleryTask:
         """Return the task of a socket; raises Fault if the application does not have it."""
@@ -105,22 +111,31 @@ class Application:
         token = _current.set(run)
         if self._calls == 1:
             Application._only = run
+        else:
+            greenlets.pass_on(current, _current)
         try:
-            task = self.app.tasks.get(request["task"])
-            if task is None:
-                report_unknown(self._worker, request, error := NotRegistered(request["task"]))
-                run.refuse(error)
-            if signals.task_received.receivers:
-                announce(self._worker, task, request)
-            if task.__trace__ is None:  # it was registered later
-                self._build_tracer(task.name, task)
-            return run.run(task)
+            return run.run(self._receive(run, request))
         finally:
             run.has_ended, Application._only = True, None
             _current.reset(token)
+            if self.may_exit and self._lifetime.ends_with(request["task"]):
+                call.setdefault("report", {})["is_last"] = True
+
+    def _receive(self, run: TaskRun, request: dict[str, Any]) -> Any:
+        """Return the task of a request, or fail the run if the application does not have it."""
+        task = self.app.tasks.get(request["task"])
+        if task is None:
+            report_unknown(self._worker, request, error := NotRegistered(request["task"]))
+            run.refuse(error)
+        if signals.task_received.receivers:
+            announce(self._worker, task, request)
+        if task.__trace__ is None:  # it was registered later
+            self._build_tracer(task.name, task)
+        return task
 
     def stop(self) -> None:
-        """Send the signals of the shutdown."""
+        """Close the scheduler of beat, and send the signals of the shutdown."""
+        beat.close(self.app)
         self._worker.stop()
 
 

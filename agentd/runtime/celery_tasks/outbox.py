@@ -26,11 +26,14 @@ class Outbox:
 
     retry: TaskMessage | Enqueued | None = None
     """The next attempt of the call."""
+    is_immediate = False
+    """Whether each send is committed at once, so that one that is refused does not affect the others."""
+    _refusal: RuntimeError | None = None
     _alarm: object = None
     _size = 0
 
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
-        self.call, self._request, self._prefix = call, request, prefix
+        self.call, self._request, self.prefix = call, request, prefix
         self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
         self._flushed: set[str] = set()
         """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
@@ -44,6 +47,9 @@ class Outbox:
         with self._lock:
             if is_later and message.task_id == request["id"] and self.retry is None:
                 self.retry = message
+                return
+            if self.is_immediate and len(body) <= LARGEST:
+                self._commit_alone(message, body)
                 return
             self._waiting.append((message, body))
             self._size += len(body)
@@ -65,12 +71,27 @@ class Outbox:
             self._cancel_alarm()
             try:
                 if ready:
-                    sends = [self._send(*item) for item in ready]
-                    self.call["wire"].request(self.call["id"], "send", sends)
-                    self._flushed.update(message.task_id for message, _ in ready)
+                    self._commit(ready)
             except RuntimeError:
                 self._waiting += ready
                 raise
+
+    def raise_refusal(self) -> None:
+        """Raise the error of the first immediate send that the worker has refused."""
+        if self._refusal:
+            raise self._refusal
+
+    def _commit_alone(self, message: TaskMessage | Enqueued, body: bytes) -> None:
+        try:
+            self._commit([(message, body)])
+        except RuntimeError as error:
+            refusal = RuntimeError(f"{message.task} was not sent: {error}")
+            self._refusal = self._refusal or refusal
+            raise refusal from None
+
+    def _commit(self, items: list[tuple[TaskMessage | Enqueued, bytes]]) -> None:
+        self.call["wire"].request(self.call["id"], "send", [self._send(*item) for item in items])
+        self._flushed.update(message.task_id for message, _ in items)
 
     def _flush_late(self) -> None:
         with suppress(RuntimeError):
@@ -99,6 +120,7 @@ class Outbox:
 
     def _send(self, message: TaskMessage | Enqueued, body: bytes) -> tuple[Any, ...]:
         """Return the fields of the worker's `Send`."""
-        socket, task_id = self._prefix + message.socket, message.task_id
+        socket, task_id = self.prefix + message.socket, message.task_id
         fields = socket, "", message.delay(), body.decode(), message.priority, 0.0, task_id
-        return (*fields, task_id in self._flushed)
+        is_of_django = CELERY not in message.value
+        return (*fields, task_id in self._flushed, (), is_of_django)

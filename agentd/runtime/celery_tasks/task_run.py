@@ -7,7 +7,9 @@ import os
 import signal
 import sys
 import threading
+from collections.abc import Callable
 from datetime import datetime, timedelta
+from functools import partial
 from time import perf_counter
 from typing import Any, NoReturn, Protocol
 
@@ -15,22 +17,26 @@ from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from flowctl.portable import attempts
+from flowctl.portable.celery import beat
 from flowctl.portable.celery.publishing import time_of
 
-from ..call_threads import frame_of, raise_in
+from .. import greenlets
+from ..call_threads import frame_of, own_thread, raise_in
 from ..console import flush
 from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
 from ..interrupts import GRACE, CallCancelled
 from ..outcome_frames import send_outcome
 from ..values import Outcome, encode
 from ..wire import INTERRUPTED
-from .alarms import alarms
+from .alarms import alarms, in_real_thread
 from .backend import StoredByTask
 from .outbox import Outbox
 from .results import outcome_of, stores_errors
 
 SOFT_LIMIT = signal.SIGUSR1
 """As in Celery's pool; a signal also ends a system call."""
+_MAIN_THREAD = threading.main_thread().ident or 0
+"""Read before gevent can replace it with the identifier of a greenlet."""
 
 
 class Owner(Protocol):
@@ -51,7 +57,8 @@ class TaskRun:
 
     def __init__(self, owner: Owner, call: dict[str, Any], request: dict[str, Any]) -> None:
         self._owner, self._call, self._request = owner, call, request
-        self.outbox = Outbox(call, request, owner.prefix)
+        self.outbox = call["outbox"] = Outbox(call, request, owner.prefix)
+        self.outbox.is_immediate = request["task"] == beat.TASK
         self.stored = StoredByTask(call, request["id"], self.outbox.flush)
         self.error: BaseException | None = None
         """What the handler of `SOFT_LIMIT` raises."""
@@ -137,14 +144,16 @@ class TaskRun:
 
     def _within_limits(self, task: Any, arguments: Any, hard: float, soft: float) -> Any:
         self._lock, self._started = threading.Lock(), perf_counter()
-        self._thread, keys = threading.get_ident(), []
+        self._thread = own_thread()
+        cancellations: list[Callable[[], None]] = []
         # Code in C that keeps the interpreter lock also stops the alarms.
         has_backstop = hard and self._owner.may_exit and not self._call["wire"].has_reader
         try:
             if soft:
-                keys.append(alarms.set(soft, lambda: self._interrupt(SoftTimeLimitExceeded)))
+                cancellations.append(self._set_soft_limit(soft))
             if hard:
-                keys.append(alarms.set(hard, lambda: self._end_by_force(task, hard)))
+                key = alarms.set(hard, lambda: self._end_by_force(task, hard))
+                cancellations.append(partial(alarms.cancel, key))
             if has_backstop:
                 faulthandler.dump_traceback_later(hard + GRACE, exit=True, file=2)
             return task.__trace__(*arguments)
@@ -153,17 +162,28 @@ class TaskRun:
                 with self._lock:
                     self._thread, self.error = 0, None
             finally:  # the soft limit can still be raised above
-                for key in keys:
-                    alarms.cancel(key)
+                for cancel in cancellations:
+                    cancel()
                 if has_backstop:
                     faulthandler.cancel_dump_traceback_later()
+
+    def _set_soft_limit(self, seconds: float) -> Callable[[], None]:
+        """Return the function that cancels the limit."""
+        if greenlets.library() and self._owner.may_exit and not self._call["wire"].has_reader:
+            return in_real_thread(seconds, partial(self._signal, SoftTimeLimitExceeded))
+        key = alarms.set(seconds, partial(self._interrupt, SoftTimeLimitExceeded))
+        return partial(alarms.cancel, key)
+
+    def _signal(self, kind: type[BaseException]) -> None:
+        if self._thread:
+            self.error = kind()
+            signal.pthread_kill(_MAIN_THREAD, SOFT_LIMIT)
 
     def _interrupt(self, kind: type[BaseException]) -> None:
         """In the thread of an alarm: raise an exception in the task."""
         with self._lock:
-            if self._thread == threading.main_thread().ident and self._owner.has_signal:
-                self.error = kind()
-                signal.pthread_kill(self._thread, SOFT_LIMIT)
+            if self._thread == _MAIN_THREAD and self._owner.has_signal:
+                self._signal(kind)
             elif self._thread:
                 raise_in(self._thread, kind)
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from celery import _state, signals
 from celery.app import trace
+from flowctl.portable.celery.pools import GREEN, pool_of
 
 _LEVEL = "CELERY_WORKER_LOGLEVEL"
 
@@ -39,7 +40,8 @@ class Worker:
         signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
         signals.worker_init.send(sender=self)
         if not is_shared:
-            _state._set_task_join_will_block(True)  # noqa: SLF001
+            # As in Celery, tasks in a pool of greenlets may wait for others.
+            _state._set_task_join_will_block(pool_of(app.conf) not in GREEN)  # noqa: SLF001
             self._set_up_logging()
         signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
         app.loader.init_worker_process()

@@ -1,11 +1,12 @@
-"""A project with `django.tasks` in an executor: runs its tasks, and takes those that they enqueue."""
+"""A project with `django.tasks` in an executor: runs its tasks."""
 
 from __future__ import annotations
 
 import inspect
-import uuid
+import sys
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
+from importlib.util import find_spec
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -13,20 +14,19 @@ from django.utils import timezone
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.portable.django import results
 from flowctl.portable.django.api import base, normalize_json, signals
-from flowctl.portable.django.messages import Attempt, Enqueued, TaskState
+from flowctl.portable.django.messages import Attempt, TaskState
 
-from ..celery_tasks.outbox import Outbox
 from ..failures import trace
-from ..sends import Sends
 from ..tasks import MAKE, Task, describe
 from ..values import Fault, Outcome, read_input, write_value
+from .enqueuing import Enqueuer
 
 
 class Project:
     """The tasks of a processor; Django is set up before this module is imported."""
 
-    def __init__(self, setup: dict[str, Any], sends: Sends) -> None:
-        self._place, self._sends = setup["place"], sends
+    def __init__(self, setup: dict[str, Any]) -> None:
+        self._place = setup["place"]
 
     def task(self, path: str) -> DjangoTask:
         """Return the task of a socket; raises Fault if the project does not have it."""
@@ -36,30 +36,15 @@ class Project:
             raise Fault("task", f"{error}; apply it again") from None
         return DjangoTask(task, self._place.get("worker", ""))
 
+    def connect_celery(self, enqueuer: Enqueuer) -> None:
+        """Let tasks send those of Celery, if it is installed."""
+        if all(name in sys.modules or find_spec(name) for name in ("celery", "kombu")):
+            from ..celery_tasks.guests import connect_applications
+
+            connect_applications(enqueuer.outbox)
+
     def stop(self) -> None:
         """Do nothing: Django has no signals for workers."""
-
-    def enqueue(self, message: Enqueued) -> str:
-        """Add a task to the sends of the running call, and return its ID."""
-        call, task_id = self._running(f"enqueue {message.task}"), uuid.uuid4()  # noqa: TID251
-        outbox = call.setdefault("outbox", Outbox(call, {"retries": 0}, self._place["prefix"]))
-        outbox.add(message._replace(task_id=str(task_id)))
-        return task_id.hex
-
-    def read(self, call_id: str, _network: str) -> TaskState | None:
-        """Return the state of a task of this network, through the worker."""
-        call = self._running("read a result")
-        if "outbox" in call:  # it may wait for one of these
-            call["outbox"].flush()
-        fields = call["wire"].request(call["id"], "django", call_id)
-        return None if fields is None else TaskState(*fields)
-
-    def _running(self, purpose: str) -> dict[str, Any]:
-        if (call := self._sends.own_call()) is None:
-            raise RuntimeError(
-                f"cannot {purpose} in a child process, or in a thread that has outlived its task"
-            )
-        return call
 
 
 class DjangoTask(Task):

@@ -6,25 +6,31 @@ from collections.abc import Sequence
 
 import msgspec
 
+from agentd.worker.call.sent_calls import Sends
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import JSON
 from flowctl.portable.celery.entries import Entry
+from flowctl.portable.celery.names import own_call_id
 from flowctl.portable.django.messages import Attempt, attempt_id, exception_path
 from flowctl.services.calls.django_results import input_entry
 
 
-def django_entries(finished: Finished, classes: Sequence[str] = ()) -> list[Entry]:
-    """Return the inputs of the tasks that a call has enqueued, and its failure with the class of the exception."""
-    sent = {call.id for call in finished.sent}
-    entries = [input_entry(item.message) for item in finished.outgoing if item.message.id in sent]
-    call = finished.call
-    if failure := call.failure:
-        path = classes[0] if classes else exception_path(failure.type)
-        traceback = (
-            failure.traceback
-            if classes
-            else f"{failure.traceback}{failure.type}: {failure.message}\n"
-        )
-        body = msgspec.json.encode(Attempt(call.worker, path, traceback)).decode()
-        entries.append(Entry(attempt_id(call.id, call.attempt), "", JSON, body))
-    return entries
+def input_entries(finished: Finished, sends: Sends) -> list[Entry]:
+    """Return the inputs of the tasks of Django that a call has enqueued."""
+    network = finished.call.network
+    ids = {own_call_id(network, send.task_id) for send in sends if send.is_of_django}
+    return [input_entry(item.message) for item in finished.outgoing if item.message.id in ids]
+
+
+def attempt_entries(call: Call, classes: Sequence[str]) -> list[Entry]:
+    """Return the failure of a task of Django, with the class of its exception."""
+    failure = call.failure
+    if failure is None:
+        return []
+    path = classes[0] if classes else exception_path(failure.type)
+    traceback = failure.traceback
+    if not classes:
+        traceback += f"{failure.type}: {failure.message}\n"
+    body = msgspec.json.encode(Attempt(call.worker, path, traceback)).decode()
+    return [Entry(attempt_id(call.id, call.attempt), "", JSON, body)]

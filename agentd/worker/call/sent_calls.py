@@ -40,6 +40,8 @@ class Send(Struct, frozen=True, array_like=True):
     is_repeat: bool = False
     """This attempt has sent the task ID before."""
     tags: tuple[str, ...] = ()
+    is_of_django: bool = False
+    """It is a task of `django.tasks`."""
 
     def __post_init__(self) -> None:
         if self.tags:
@@ -133,9 +135,10 @@ def _target(send: Send, network: str, queues: Mapping[str, str]) -> str:
     if socket in queues:
         return socket
     if send.task_id:
+        setting = "QUEUES" if send.is_of_django else "task_queues or task_routes"
         raise NoTarget(
             f'cannot send to the queue "{send.socket.partition(".")[0]}": it is not applied in network '
-            f"{network}; name it in task_queues or task_routes, apply the app again, and retry this call"
+            f"{network}; name it in {setting}, apply the app again, and retry this call"
         )
     near = nearest(socket, list(queues))
     raise NoTarget(

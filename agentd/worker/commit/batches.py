@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
-from agentd.worker.call.django_entries import django_entries
+from agentd.worker.call.django_entries import attempt_entries, input_entries
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_part, skip
 from agentd.worker.call.streams import Stream
@@ -55,8 +55,10 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     finished.events = (*outcome.emitted, *finished.events)
     if outcome.entries or outcome.failure:
         add_entries(item, finished, outcome)
-    if (outcome.sends or outcome.failure) and item.route.processor.spec.source.django:
-        finished.entries = django_entries(finished, outcome.classes)
+    if outcome.failure and item.route.processor.spec.source.django:
+        finished.entries = attempt_entries(finished.call, outcome.classes)
+    if outcome.sends and (inputs := input_entries(finished, outcome.sends)):
+        finished.entries = [*finished.entries, *inputs]
     commit = _commit(item, finished)
     message = item.message  # a dead letter that is sent again has only its `reason`
     if item.stream or item.redelivered or message.again or message.reason or message.attempt > 1:

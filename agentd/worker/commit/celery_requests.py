@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.django_entries import django_entries
+from agentd.worker.call.django_entries import input_entries
 from agentd.worker.call.sent_calls import Sends, further_calls, sent_calls
 from flowctl import decoding
 from flowctl.errors import Refused, StateDenied
@@ -29,8 +29,8 @@ def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing
         may_repeat=True,
         further_calls=further_calls(sends, found, route.network),
     )
-    if route.processor.spec.source.django:
-        control.store.traffic.entries.write(route.network, django_entries(sender))
+    if inputs := input_entries(sender, sends):
+        control.store.traffic.entries.write(route.network, inputs)
     return control.store.traffic.outbox.add_sent(sender)
 
 

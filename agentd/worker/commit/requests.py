@@ -10,7 +10,7 @@ import msgspec
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.celery_requests import commit_sends, remote_control
 from flowctl import decoding
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import Denied, FlowError, Refused, Unavailable
 from flowctl.model.calls.messages import Outgoing
 from flowctl.portable.celery.entries import Entry
 from flowctl.services.calls import django_results, task_records
@@ -76,6 +76,16 @@ def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
     return entries.members(request.call.route.network, str(request.head))
 
 
+def _count(serving: Serving, request: CallRequest) -> object:
+    from flowctl.services.queues import celery_queues  # few tasks need it
+
+    queue = decoding.convert(request.head, str)
+    try:
+        return celery_queues.count(serving.control, request.call.route.network, queue)
+    except Denied as error:  # it is no outage
+        raise Refused(f'the account of this agent may not count the queue "{queue}"') from error
+
+
 def _send(serving: Serving, request: CallRequest) -> None:
     serving.publish(commit_sends(serving.control, request.call, request.head))
 
@@ -85,6 +95,7 @@ _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "read": _read,
     "django": _read_django,
     "members": _members,
+    "count": _count,
     "send": _send,
     "control": lambda serving, request: remote_control(serving.control, request.call, request.head),
 }

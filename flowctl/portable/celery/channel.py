@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import cached_property
 from queue import Empty
 from typing import Any
 
 from kombu import serialization
+from kombu.exceptions import ChannelError
 from kombu.transport import virtual
+from kombu.transport.virtual.base import queue_declare_ok_t
 
+from flowctl.portable.celery.names import name_of
 from flowctl.portable.celery.publishing import (
     TaskMessage,
     parameters_of,
@@ -23,6 +27,29 @@ _replies: dict[str, list[Any]] = {}
 """By the queue of the thread that has sent the command; it receives them over another connection."""
 
 
+class _Declared:
+    """The answer to a declaration. It counts only when its numbers are read, since sends declare their queues."""
+
+    def __init__(self, queue: str, count: Callable[[str], tuple[int, int] | None]) -> None:
+        self.queue = queue
+        self._count = count
+
+    @cached_property
+    def _answer(self) -> Any:
+        return queue_declare_ok_t(self.queue, *(self._count(self.queue) or (0, 0)))
+
+    @property
+    def message_count(self) -> int:
+        return int(self._answer.message_count)
+
+    @property
+    def consumer_count(self) -> int:
+        return int(self._answer.consumer_count)
+
+    def __getitem__(self, index: Any) -> Any:
+        return self.queue if index == 0 else self._answer[index]
+
+
 class Channel(virtual.Channel, ABC):  # type: ignore[misc]
     """Sends tasks, and answers commands of `app.control` itself; it delivers nothing else."""
 
@@ -30,6 +57,8 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
 
     def __init__(self, connection: Any, **options: Any) -> None:
         super().__init__(connection, **options)
+        self.transport = connection
+        """Unlike `connection`, it stays when the channel is closed."""
         self._known: dict[str, tuple[Any, tuple[str, ...]]] = {}
         """The application and the parameters of each task that was sent."""
 
@@ -44,6 +73,27 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
     @abstractmethod
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Carry out a command for workers, and return their replies by name."""
+
+    @abstractmethod
+    def count(self, queue: str) -> tuple[int, int] | None:
+        """Return the numbers of waiting tasks and of consumers; None if the queue is not applied."""
+
+    def queue_declare(self, queue: str = "", passive: bool = False, **_: Any) -> Any:
+        """Return the name of a queue, and the numbers of its waiting tasks and its consumers.
+
+        Raises:
+            ChannelError: the declaration is passive, and the queue is not applied.
+        """
+        if not passive:
+            return _Declared(queue, self.count)
+        numbers = self.count(queue)
+        if numbers is None:
+            message = f"NOT_FOUND - no queue {queue!r} is applied in flowctl"
+            raise ChannelError(message, (50, 10), "Channel.queue_declare", "404")
+        return queue_declare_ok_t(queue, *numbers)
+
+    def _size(self, queue: str) -> int:
+        return _Declared(queue, self.count).message_count
 
     def parameters(self, task: str, app: Any) -> tuple[str, ...]:
         """Return the positional parameters of a task that the application does not have."""
@@ -115,9 +165,20 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
             message["body"], message["content-type"], message["content-encoding"], force=True
         )
         replies = self.control(command)
+        if command["method"] == "active_queues":
+            replies = {worker: self._as_declared(queues) for worker, queues in replies.items()}
         if ticket := command.get("ticket"):
             queue = "{routing_key}.{exchange}".format(**command["reply_to"])
             _replies[queue] = [self._reply(ticket, *item) for item in replies.items()]
+
+    def _as_declared(self, processors: list[dict[str, str]]) -> list[dict[str, str]]:
+        """Return the queues of processors by the names that the application has for them."""
+        declared = list(self.application("").amqp.queues)
+        names: list[str] = []
+        for processor in processors:
+            own = [queue for queue in declared if name_of(queue) == processor["name"]]
+            names += own or [processor["name"]]
+        return [{"name": name, "routing_key": name} for name in names]
 
     def _reply(self, ticket: str, worker: str, reply: Any) -> Any:
         content_type, encoding, body = serialization.dumps({worker: reply}, "json")

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -28,17 +29,16 @@ _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 
 
 def place_of(place: str, *, celery: str = "", django: str = "") -> str:
-    """Return what `read` takes for the one of these that is given; empty for none.
+    """Return what `read` takes for a place, or for one or both applications; empty for none.
 
     >>> place_of("", celery="proj.celery:app")
     '--celery proj.celery:app'
 
     Raises:
-        InvalidInput: several are given.
+        InvalidInput: a place and an application are given.
     """
-    given = [
-        *filter(None, (place, celery and f"--celery {celery}", django and f"--django {django}"))
-    ]
+    options = filter(None, (celery and f"--celery {celery}", django and f"--django {django}"))
+    given = [*filter(None, (place, " ".join(options)))]
     if given[1:]:
         raise InvalidInput(f"which recipe: {' or '.join(given)}?", remedy="name one")
     return "".join(given)
@@ -65,7 +65,9 @@ def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
     inner = str(Path.cwd().relative_to(project))
     source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
     values = {"network": framework, "source": source}
-    found = recipes.from_values(values, f"--{framework} {target}", project, discovery.find)
+    found = recipes.from_values(
+        _with_both(values), f"--{framework} {target}", project, discovery.find
+    )
     named = replace(found, spec=replace(found.spec, name=discovery.network))
     return recipes.with_findings(named, discovery)
 
@@ -178,3 +180,16 @@ def _remedy(name: str, error: BaseException) -> str:
     if f"{name}.".startswith(f"{error.name}."):
         return f"run this where `python -c 'import {name}'` finds it"
     return "install flowctl in the environment of the project, and run it from there"
+
+
+def _with_both(values: dict[str, Any]) -> dict[str, Any]:
+    """Return a recipe with two applications if its source is that of `--celery APP --django SETTINGS`."""
+    folder = dict(values["source"])
+    celery, _, settings = folder.pop("celery", "").partition(" --django ")
+    if not settings:
+        return values
+    processors = {
+        "django": {"source": {**folder, "django": settings}},
+        "celery": {"source": {**folder, "celery": celery}},  # the last one names the network
+    }
+    return {"network": values["network"], "processors": processors}

@@ -1,0 +1,49 @@
+"""Lets the tasks of `django.tasks` send those of Celery applications that use flowctl."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+from weakref import WeakSet
+
+from celery import Celery, _state
+from flowctl.portable.celery.beat import other_backend
+from flowctl.portable.celery.other_brokers import uses_flowctl
+
+from . import transport
+from .backend import ExecutorBackend, StoredByTask
+from .outbox import Outbox
+
+
+class _Guest:
+    """A call that is no task of Celery, as a sender."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self.outbox = outbox
+        self.stored = StoredByTask(outbox.call, "", outbox.flush)
+
+
+def connect_applications(outbox: Callable[[str], Outbox]) -> None:
+    """Give applications the transport and the backend of executors at their first use: tasks may import them late."""
+    connect, get_backend = Celery._connection, Celery._get_backend  # noqa: SLF001
+    connected: WeakSet[Any] = WeakSet()
+
+    def running(purpose: str) -> _Guest:
+        return _Guest(outbox(purpose))
+
+    def connection(app: Any, *args: Any, **options: Any) -> Any:
+        if app not in connected and uses_flowctl(app):
+            transport.install(app, running)
+            connected.add(app)
+        return connect(app, *args, **options)
+
+    def backend(app: Any) -> Any:
+        if other_backend(app) or not uses_flowctl(app):
+            return get_backend(app)
+        return ExecutorBackend(app, lambda: running("use the result backend").stored)
+
+    Celery._connection = connection  # noqa: SLF001
+    Celery._get_backend = backend  # noqa: SLF001
+    for app in list(_state._get_active_apps()):  # noqa: SLF001
+        if app.configured and uses_flowctl(app):  # an import may have used it as a sender
+            app._pool = app.amqp._producer_pool = app._backend_cache = None  # noqa: SLF001

@@ -1,0 +1,27 @@
+"""Reports the tasks that senders publish over a connection with another transport."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from celery import _state
+from celery.app.amqp import AMQP
+
+from flowctl.errors import Misconfigured
+from flowctl.portable.celery.other_brokers import overriding_url, uses_flowctl, watched
+
+
+def watch_sends() -> None:
+    """Watch all applications that use flowctl; Celery's signals do not name the connection."""
+    create = AMQP._create_task_sender  # noqa: SLF001
+
+    def create_watched(amqp: Any) -> Any:
+        if problem := overriding_url(amqp.app):
+            raise Misconfigured(problem)
+        send = create(amqp)
+        return watched(send) if uses_flowctl(amqp.app) else send
+
+    AMQP._create_task_sender = create_watched  # noqa: SLF001
+    for app in list(_state._get_active_apps()):  # noqa: SLF001
+        if "amqp" in vars(app):  # it may have sent already
+            vars(app.amqp).pop("send_task_message", None)

@@ -1,0 +1,60 @@
+"""Checks the servers of the cluster, for health checks and between the attempts of a send."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from itertools import islice
+from traceback import walk_stack
+from typing import Any
+
+from flowctl.celery.cluster import CLUSTER
+from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
+from flowctl.clock import within
+from flowctl.errors import Denied, Unavailable
+from flowctl.services.control import current_revision
+
+_QUEUE = "flowctl.probe"
+_AFTER_OUTAGE = 1.0
+"""Seconds in which a server must answer before a send is repeated."""
+_CHECKS = ("connect", "ensure_connection")
+_DEPTH = 10
+"""Frames between these methods and a transport, at most."""
+
+
+def is_health_check(connection: Any) -> bool:
+    """Return whether the application has called `connect` or `ensure_connection` of a kombu connection.
+
+    kombu also connects for each send, which must not wait for a check, and passes its transport no reason.
+    """
+    frames = islice(walk_stack(sys._getframe()), _DEPTH)  # noqa: SLF001
+    return any(
+        frame.f_code.co_name in _CHECKS and frame.f_locals.get("self") is connection
+        for frame, _ in frames
+    )
+
+
+def check_servers(timeout: float | None, kind: type[Outage]) -> None:
+    """Raise an outage of this kind unless the database and the broker accept this process."""
+    try:
+        with within(timeout):
+            control = CLUSTER.session.control
+            current_revision(control)
+            control.broker.check()
+            with suppress(Denied):  # an account may not read this queue
+                control.broker.depth([_QUEUE])
+    except Unavailable as error:
+        raise_outage(error, kind)
+
+
+def check_recovery(*, of_broker: bool) -> None:
+    """Raise an `Unconfirmed` unless the server whose outage a send has met answers again."""
+    try:
+        with suppress(Denied), within(_AFTER_OUTAGE):  # a refusal is an answer
+            control = CLUSTER.session.control
+            if of_broker:
+                control.broker.depth([_QUEUE])
+            else:
+                current_revision(control)
+    except Unavailable as error:
+        raise_outage(error, Unconfirmed)

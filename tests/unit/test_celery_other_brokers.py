@@ -1,0 +1,90 @@
+"""No form of `broker_url`, and no connection, sends a task to another broker unnoticed."""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+import kombu
+import pytest
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+from flowctl.celery import Transport
+from flowctl.celery.cluster import CLUSTER
+from flowctl.errors import Misconfigured
+from flowctl.portable.celery import description
+from flowctl.portable.celery.differences import other_applications
+
+
+def application(**settings: Any) -> Celery:
+    app = Celery("shop", set_as_current=False, backend="flowctl://")
+    app.conf.update(broker_transport="flowctl.celery:Transport", **settings)
+    return app
+
+
+@pytest.mark.parametrize("setting", ["broker_url", "broker_write_url", "CELERY_BROKER_URL"])
+@pytest.mark.parametrize("separator", [";", None])
+def test_failover_keeps_the_transport(setting: str, separator: str | None, monkeypatch) -> None:
+    urls = ["memory://one", "memory://two"]
+    app = application(**{setting.lower(): separator.join(urls) if separator else urls})
+    if setting.isupper():
+        monkeypatch.setenv(setting, ";".join(urls))
+    for connection in (app.connection(), app.connection().clone()):
+        assert isinstance(connection.transport, Transport)
+        for _ in urls:
+            connection.maybe_switch_next()
+            connection.collect()
+            assert isinstance(connection.transport, Transport)
+
+
+@pytest.mark.parametrize(
+    "name", ["broker_url", "broker_read_url", "broker_write_url", "CELERY_BROKER_URL"]
+)
+def test_a_url_that_overrides_the_transport_is_refused(name: str, monkeypatch) -> None:
+    url = "memory+memory://secret@one"
+    app = application() if name.isupper() else application(**{name: [url]})
+    if name.isupper():
+        monkeypatch.setenv(name, url)
+    message = rf'^{name} begins with "memory\+memory://", which overrides broker_transport'
+    with pytest.raises(Misconfigured, match=message):
+        app.send_task("shop.add", queue="overridden")
+    with pytest.raises(Misconfigured, match=message):
+        app.send_task("shop.add", queue="overridden", ignore_result=True)
+    assert kombu.Connection("memory://").default_channel._size("overridden") == 0
+    monkeypatch.setattr(description, "_load", lambda _target: app)
+    with pytest.raises(LookupError, match=message):
+        description.describe("shop")
+
+
+def test_a_task_over_another_connection_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    app = application()
+    with kombu.Connection("memory://one") as old:
+        first = app.send_task("shop.add", connection=old)
+        second = app.send_task("shop.add", producer=app.amqp.Producer(old))
+    expected = [f"the task shop.add[{sent.id}] was sent to memory:" for sent in (first, second)]
+    assert [text.partition("//")[0] for text in caplog.messages] == expected
+
+
+def test_further_applications_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    apps = [application(), application(), Celery("mail", set_as_current=False)]
+    monkeypatch.setattr("celery._state._get_active_apps", lambda: apps)
+    (warning,) = other_applications(apps[0])
+    assert warning.startswith("another application (mail): ")
+
+
+@pytest.mark.slow
+def test_health_checks_fail_without_the_broker(tmp_path, monkeypatch) -> None:
+    app = application(broker_connection_timeout=0.2)
+    monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setenv("FLOWCTL_BROKER", f"amqp://u:p@127.0.0.1:{closed.getsockname()[1]}/")
+        connection = app.connection()
+        try:
+            assert connection.default_channel  # a send does not wait for a check
+            for check in (lambda: connection.ensure_connection(max_retries=0), app.control.ping):
+                with pytest.raises(OperationalError, match=r"127\.0\.0\.1"):
+                    check()
+        finally:
+            CLUSTER.close()
