@@ -46,6 +46,11 @@ class Channel(channel.Channel):
             ),
         )
 
+    def declared_queues(self) -> list[str]:
+        """Return the queues of all applications that may have sent a command."""
+        apps = [app for app in _state._get_active_apps() if app.configured]  # noqa: SLF001
+        return sorted({name for app in apps if uses_flowctl(app) for name in app.amqp.queues})
+
     def parameters(self, task: str, app: Any) -> tuple[str, ...]:
         """Return the positional parameters that the workers have reported."""
         for socket in CLUSTER.sockets(app, task).values():

@@ -95,6 +95,10 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
     def _size(self, queue: str) -> int:
         return _Declared(queue, self.count).message_count
 
+    def declared_queues(self) -> list[str]:
+        """Return the names of the queues in the settings of the application."""
+        return list(self.application("").amqp.queues)
+
     def parameters(self, task: str, app: Any) -> tuple[str, ...]:
         """Return the positional parameters of a task that the application does not have."""
         return ()
@@ -173,7 +177,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
 
     def _as_declared(self, processors: list[dict[str, str]]) -> list[dict[str, str]]:
         """Return the queues of processors by the names that the application has for them."""
-        declared = list(self.application("").amqp.queues)
+        declared = self.declared_queues()
         names: list[str] = []
         for processor in processors:
             own = [queue for queue in declared if name_of(queue) == processor["name"]]
