@@ -33,6 +33,7 @@ from agentd.system import instance_lock
 from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError, InvalidInput
+from flowctl.lazy_modules import stop_deferring
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import check_labels
 from flowctl.process import log
@@ -62,6 +63,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the agent of this host until it is stopped."""
     options = command_line().parse_args(arguments)
     hide()
+    stop_deferring()
     try:
         settings = load(overrides={"agent": options.name})
         worker_timeouts.current()  # an invalid value would end every worker

@@ -13,6 +13,7 @@ from dataclasses import replace
 import flowctl
 from flowctl.config import settings
 from flowctl.errors import FlowError, Misconfigured
+from flowctl.lazy_modules import stop_deferring
 from flowctl.process import log
 from flowctl.process.daemon_options import add_health_options, epilog, read_timeouts
 from flowctl.process.hardening import hide
@@ -35,6 +36,7 @@ def main(words: Sequence[str] | None = None) -> int:
     """Run a scheduler until SIGTERM or SIGINT; return the exit code."""
     options = command_line().parse_args(words)
     hide()
+    stop_deferring()
     try:
         # A network in the environment limits what users see, never what is scheduled.
         chosen = replace(settings.load(), network="")

@@ -66,9 +66,9 @@ def hold(store: Store, calls: Iterable[HeldCall]) -> None:
 
 def empty(store: Store) -> None:
     """Delete all rows, as if the store had just been migrated."""
+    from flowctl.state.db.all_tables import ALL
     from flowctl.state.db.drivers import Mode
     from flowctl.state.db.tables import table_name
-    from flowctl.state.schema import ALL
 
     database = store._database
 

@@ -11,6 +11,7 @@ from agentd.local.memory_broker import MemoryBroker
 from agentd.local.simulated_clock import SimulatedClock
 from flowctl.broker.base import Broker
 from flowctl.config.settings import Settings
+from flowctl.lazy_modules import stop_deferring
 from flowctl.services.control import Control, LazyBroker, open_control
 
 
@@ -25,6 +26,7 @@ class LocalControl(NamedTuple):
 @contextmanager
 def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[LocalControl]:
     """Open the database of a private home for a `with` block; see `SimulatedClock` for `follows_system`."""
+    stop_deferring()  # the folders of processors will come first in `sys.path`
     clock = SimulatedClock(follows_system=follows_system)
     broker = MemoryBroker(clock)
     lazy_broker = LazyBroker(lambda: cast("Broker", broker))

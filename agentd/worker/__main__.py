@@ -9,7 +9,9 @@ if __name__ == "__main__":
     # Imports leave no garbage. Searching for it takes a seventh of the time that a worker needs to start.
     gc.disable()
     from agentd.worker.main import main
+    from flowctl.lazy_modules import stop_deferring
 
+    stop_deferring()
     gc.freeze()
     gc.enable()
     sys.exit(main(sys.argv[1:]))

@@ -32,6 +32,7 @@ from agentd.worker.executors import spare_executor
 from agentd.worker.main import run
 from flowctl import decoding
 from flowctl.config.settings import Settings, load
+from flowctl.lazy_modules import stop_deferring
 from flowctl.process.hardening import hide
 from flowctl.services.control import Control, open_control
 from flowctl.system import procfs
@@ -66,6 +67,7 @@ def serve() -> None:
 
 def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
+    stop_deferring()
     settings = load()
     with open_control(settings) as control:
         for repository in ("accounts", "events", "fleet", "flows", "requests", "worker_reports"):

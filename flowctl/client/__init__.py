@@ -18,12 +18,17 @@ uses, so both do the same; `docs/guides/python.md` shows all of it.
 - `session` is an opened state and broker, `values` takes Python values to messages and back
 """
 
-from flowctl.client.flow import Flow
-from flowctl.client.handles import Handle, Trace
-from flowctl.client.local import LocalRun
-from flowctl.client.local_flow import LocalFlow
-from flowctl.client.patterns import Pattern, funnel, parallel, pipeline, segment
-from flowctl.client.sockets import Processor, Socket
+from typing import TYPE_CHECKING
+
+from flowctl.lazy_modules import load_on_first_use
+
+if TYPE_CHECKING:
+    from flowctl.client.flow import Flow
+    from flowctl.client.handles import Handle, Trace
+    from flowctl.client.local import LocalRun
+    from flowctl.client.local_flow import LocalFlow
+    from flowctl.client.patterns import Pattern, funnel, parallel, pipeline, segment
+    from flowctl.client.sockets import Processor, Socket
 
 __all__ = [
     "Flow",
@@ -39,3 +44,21 @@ __all__ = [
     "pipeline",
     "segment",
 ]
+
+_PLACES = {
+    "Flow": "flow",
+    "Handle": "handles",
+    "LocalFlow": "local_flow",
+    "LocalRun": "local",
+    "Pattern": "patterns",
+    "Processor": "sockets",
+    "Socket": "sockets",
+    "Trace": "handles",
+    "funnel": "patterns",
+    "parallel": "patterns",
+    "pipeline": "patterns",
+    "segment": "patterns",
+}
+"""The module of each public name."""
+
+load_on_first_use(__name__, _PLACES)

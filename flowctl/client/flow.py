@@ -10,11 +10,11 @@ from os import PathLike
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
+from flowctl.client import local
+from flowctl.client import rollouts as rollout_handles
 from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
-from flowctl.client.local import LocalRun, read, read_one, run_local
 from flowctl.client.patterns import Pattern
-from flowctl.client.rollouts import RolloutHandle
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
@@ -23,22 +23,31 @@ from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.causes import Explanation
-from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.tags import FoundRun, selector
-from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
-from flowctl.portable.app import App
-from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import calls, canvases
+from flowctl.recipe.syntax import times
+from flowctl.services.calls import calls, canvases, failures, replays
 from flowctl.services.cluster import processors
-from flowctl.services.networks import applying, rollouts, sockets, withdrawn_code
-from flowctl.services.networks.recipes import Recipe
-from flowctl.services.records.call_selectors import Tags, selecting
+from flowctl.services.local import comparisons
+from flowctl.services.monitoring import waits
+from flowctl.services.networks import (
+    applying,
+    python_flows,
+    recipes,
+    rollouts,
+    sockets,
+    withdrawn_code,
+)
+from flowctl.services.records import call_selectors
+from flowctl.services.runs import found_runs, replay_plans, tagged_cancellations
 
 if TYPE_CHECKING:
+    from flowctl.model.calls.causes import Explanation
     from flowctl.model.calls.comparisons import Comparison
+    from flowctl.model.calls.replay_plans import ReplayPlan
+    from flowctl.model.calls.waits import Wait
+    from flowctl.portable.app import App
 
 
 class Flow:
@@ -146,23 +155,24 @@ class Flow:
         ...     flow.waits()
         []
         """
-        from flowctl.services.monitoring import waits  # its imports take time
-
         return waits.list_waits(self._session.control, processor=processor)
 
-    def find_runs(self, tags: Tags, *, limit: int = 20) -> list[FoundRun]:
+    def find_runs(self, tags: call_selectors.Tags, *, limit: int = 20) -> list[FoundRun]:
         """Return the newest runs with all these tags, and where each is now, as `flowctl find` does.
 
         Tags are as for `find_calls`; a value alone also matches an idempotency key.
         """
-        from flowctl.services.runs import found_runs  # its imports take time
-
         if not (chosen := selector(tags)) or limit < 1:
             raise InvalidInput("find_runs needs a tag or a value, and a positive limit")
         return found_runs.find(self._session.control, chosen, limit)
 
     def find_calls(
-        self, tags: Tags = None, *, ran_by: str = "", failed: bool = False, limit: int = 100
+        self,
+        tags: call_selectors.Tags = None,
+        *,
+        ran_by: str = "",
+        failed: bool = False,
+        limit: int = 100,
     ) -> list[Call]:
         """Return the newest recorded calls of the runs with all these tags, and of a version such as `shop/price@7`.
 
@@ -172,10 +182,10 @@ class Flow:
             raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
         control, status = self._session.control, (CallStatus.FAILED,) if failed else ()
         base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
-        return calls.page(control, selecting(control, base, tags, ran_by))[0]
+        return calls.page(control, call_selectors.selecting(control, base, tags, ran_by))[0]
 
     def cancel_runs(
-        self, tags: Tags, *, only_tagged: bool = False, force: bool = False
+        self, tags: call_selectors.Tags, *, only_tagged: bool = False, force: bool = False
     ) -> list[Cancelled]:
         """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
 
@@ -184,25 +194,22 @@ class Flow:
             Refused: all have ended; or a run also has other values of a tag, and neither `only_tagged`
                 nor `force` is set.
         """
-        from flowctl.services.runs import tagged_cancellations
-
         control = self._session.control
         return tagged_cancellations.cancel(
             control, selector(tags), only_tagged=only_tagged, force=force
         )
 
     def replay_calls(
-        self, tags: Tags = None, *, ran_by: str = "", dry_run: bool = False
+        self, tags: call_selectors.Tags = None, *, ran_by: str = "", dry_run: bool = False
     ) -> ReplayPlan:
         """Repeat what a version ran, or the runs with these tags, as `flowctl replay` does; return the plan.
 
         Raises:
             NotFound: no call matches.
         """
-        from flowctl.services.runs import replay_plans  # its imports take time
-
         control = self._session.control
-        planned = replay_plans.plan(control, selecting(control, CallFilter(), tags, ran_by))
+        chosen = call_selectors.selecting(control, CallFilter(), tags, ran_by)
+        planned = replay_plans.plan(control, chosen)
         if not dry_run:
             replay_plans.carry_out(control, planned)
         return planned
@@ -215,7 +222,7 @@ class Flow:
         type: str = "",  # noqa: A002
         since: str | datetime = "",
         before: str | datetime = "",
-        tags: Tags = None,
+        tags: call_selectors.Tags = None,
         ran_by: str = "",
     ) -> list[Explanation]:
         """Return what failed calls have in common, by socket and exception, as `flowctl errors explain` does.
@@ -227,14 +234,12 @@ class Flow:
         ...     [error.summary for error in flow.explain_errors(type="KeyError", since="1h")]
         []
         """
-        from flowctl.services.calls import failures, replays  # its imports take time
-
         control = self._session.control
         start, end = (
-            moment(time, control.clock.now()) if isinstance(time, str) else time.astimezone()
+            times.moment(time, control.clock.now()) if isinstance(time, str) else time.astimezone()
             for time in (since, before)
         )
-        span = selecting(control, CallFilter(since=start, until=end), tags, ran_by)
+        span = call_selectors.selecting(control, CallFilter(since=start, until=end), tags, ran_by)
         which = replays.Choice(processor=processor, socket=socket, type=type, filter=span)
         found, left_out = failures.explain(control, which)
         _warn(filter(None, [left_out]))
@@ -273,12 +278,10 @@ class Flow:
         """
         control = self._session.control.with_comment(comment)
         if celery or django or not recipe:
-            from flowctl.services.networks.python_flows import place_of
-
-            recipe = place_of(str(recipe), celery=celery, django=django)
+            recipe = python_flows.place_of(str(recipe), celery=celery, django=django)
         if not recipe:
             raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        found = read(recipe)
+        found = local.read(recipe)
         for parsed in found:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
@@ -293,13 +296,13 @@ class Flow:
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
 
-    def find_rollout(self, name: str = "") -> RolloutHandle:
+    def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:
         """Return the active or latest rollout of a canary, or one by its name: `flow.find_rollout("shop@8")`.
 
         Raises:
             NotFound: there is none.
         """
-        return RolloutHandle(self._session, name)
+        return rollout_handles.RolloutHandle(self._session, name)
 
     def plan_against(
         self,
@@ -320,9 +323,7 @@ class Flow:
             NotFound: it lacks one of `sockets`.
             Denied: the account may not read inputs and results.
         """
-        from flowctl.services.local import comparisons  # its imports take time
-
-        control, found = self._session.control, read_one(recipe)
+        control, found = self._session.control, local.read_one(recipe)
         self._refuse_other(found)
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
@@ -342,7 +343,7 @@ class Flow:
         inputs: Mapping[str, Iterable[object]] = MappingProxyType({}),
         *,
         timeout: Duration = 0.0,
-    ) -> LocalRun:
+    ) -> local.LocalRun:
         """Run a recipe in this process, without daemons, until no calls are left; return the results.
 
         Functions run with the modules that this process can import, and so with its mocks. Only in the main thread
@@ -377,9 +378,9 @@ class Flow:
             Refused: the code of a processor cannot be loaded.
             TimedOut: the run did not end within `timeout` seconds.
         """
-        return run_local(read_one(recipe), inputs, timeout_seconds(timeout))
+        return local.run_local(local.read_one(recipe), inputs, timeout_seconds(timeout))
 
-    def _refuse_other(self, recipe: Recipe) -> None:
+    def _refuse_other(self, recipe: recipes.Recipe) -> None:
         mine = self._session.settings.network
         if mine and recipe.spec.name != mine:
             raise InvalidInput(

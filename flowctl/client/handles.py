@@ -5,7 +5,6 @@ A handle only needs the ID of the call; `Flow.handle` returns one in any process
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Generic
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
+from flowctl.client.threads import in_thread
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
@@ -26,12 +26,19 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.references import MARK
 from flowctl.portable.scalar_types import Converter, Mismatch
-from flowctl.render.calls.traces import trace_text
-from flowctl.services.calls import approvals, calls, cancellations, streams
-from flowctl.services.calls.missing_calls import MissingCall
+from flowctl.render.calls import traces
+from flowctl.services.calls import (
+    approvals,
+    calls,
+    cancellations,
+    missing_calls,
+    queued,
+    results,
+    streams,
+)
 from flowctl.services.calls.replies import PendingCall
-from flowctl.services.calls.results import RecordedCall
-from flowctl.services.monitoring import events
+from flowctl.services.monitoring import events, waits
+from flowctl.services.records import tags
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -71,14 +78,14 @@ class Trace:
         return len(self.calls)
 
     def __str__(self) -> str:
-        return trace_text(self.calls, waits=self.waits, tags=self.tags)
+        return traces.trace_text(self.calls, waits=self.waits, tags=self.tags)
 
 
-def recorded_call(call_id: str) -> RecordedCall:
+def recorded_call(call_id: str) -> results.RecordedCall:
     """Return a call by its ID, which is not looked up: its record exists only once a worker has received it."""
     if not call_id:
         raise InvalidInput("the call ID is empty")
-    return RecordedCall(CallId(call_id))
+    return results.RecordedCall(CallId(call_id))
 
 
 class Handle(Generic[T_co]):
@@ -144,11 +151,11 @@ class Handle(Generic[T_co]):
         """
         timeout = timeout_seconds(timeout)
         if self._has_failed:
-            await asyncio.to_thread(self._refresh, timeout)
+            await in_thread(self._refresh, timeout)
         if self.is_known:
             return await self._avalue()
         if not self._pending.expects_reply:
-            await asyncio.to_thread(self._refuse_unrecorded)
+            await in_thread(self._refuse_unrecorded)
         try:
             await self._pending.wait_async(self._session.control, timeout)
         except TimedOut as error:
@@ -158,7 +165,7 @@ class Handle(Generic[T_co]):
     async def _avalue(self) -> T_co:
         result = self._pending.answer.result if self._pending.answer else None
         is_large = result is not None and MARK in result.body
-        return await asyncio.to_thread(self._value) if is_large else self._value()
+        return await in_thread(self._value) if is_large else self._value()
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
         """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
@@ -182,15 +189,15 @@ class Handle(Generic[T_co]):
         self, timeout: Duration | None = None, *, start: int = 0
     ) -> AsyncIterator[Any]:
         """Yield the same as `stream`, without blocking the event loop."""
-        timeout, reader = timeout_seconds(timeout), await asyncio.to_thread(self._reader, start)
+        timeout, reader = timeout_seconds(timeout), await in_thread(self._reader, start)
         try:
             while page := await reader.next_page_async(timeout):
                 for value in page:
                     load = partial(self._load, value, self._yields)
-                    yield await asyncio.to_thread(load) if MARK in value.body else load()
+                    yield await in_thread(load) if MARK in value.body else load()
         except TimedOut as error:
             raise self._late(timeout, reader) from error
-        calls.refuse_failed(await asyncio.to_thread(reader.outcome))
+        calls.refuse_failed(await in_thread(reader.outcome))
 
     def _reader(self, start: int) -> streams.StreamReader:
         if self._has_failed:
@@ -272,8 +279,10 @@ class Handle(Generic[T_co]):
             control, ids = self._session.control, self._pending.ids
             if calls.is_dropped(control, ids):
                 return CallStatus.CANCELLED.value
-            is_foreign = isinstance(self._pending, RecordedCall)
-            return UNKNOWN if is_foreign and MissingCall(ids).is_unknown(control) else QUEUED
+            is_foreign = isinstance(self._pending, results.RecordedCall)
+            if is_foreign and missing_calls.MissingCall(ids).is_unknown(control):
+                return UNKNOWN
+            return QUEUED
 
     @property
     def progress(self) -> Any:
@@ -294,10 +303,6 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        from flowctl.services.calls import queued
-        from flowctl.services.monitoring import waits
-        from flowctl.services.records import tags  # their imports take time
-
         control = self._session.control
         found = queued.run(control, self.id)
         tagged = tuple(tags.of_run(control, found[0].run_id))
@@ -334,19 +339,19 @@ class Handle(Generic[T_co]):
 
     async def astatus(self) -> str:
         """Return the same as `status`, without blocking the event loop."""
-        return await asyncio.to_thread(lambda: self.status)
+        return await in_thread(lambda: self.status)
 
     async def aprogress(self) -> Any:
         """Return the same as `progress`, without blocking the event loop."""
-        return await asyncio.to_thread(lambda: self.progress)
+        return await in_thread(lambda: self.progress)
 
     async def atrace(self) -> Trace:
         """Return the same as `trace`, without blocking the event loop."""
-        return await asyncio.to_thread(self.trace)
+        return await in_thread(self.trace)
 
     async def acancel(self, *, run: bool = False) -> bool:
         """Do the same as `cancel`, without blocking the event loop."""
-        return await asyncio.to_thread(self.cancel, run=run)
+        return await in_thread(self.cancel, run=run)
 
 
 @dataclass(frozen=True, slots=True)

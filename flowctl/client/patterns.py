@@ -15,7 +15,6 @@ They correspond to `chain`, `group`, `chord` and `chunks` of Celery.
 
 from __future__ import annotations
 
-import asyncio
 import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
@@ -25,6 +24,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
+from flowctl.client.threads import in_thread
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
@@ -119,7 +119,7 @@ class PatternPart(ABC):
         """Yield the same as `map`, without blocking the event loop."""
         timeout = timeout_seconds(timeout)
         with within(timeout):
-            stream = await asyncio.to_thread(self._stream, values, ahead)
+            stream = await in_thread(self._stream, values, ahead)
         async for result in aresults(stream, timeout, return_exceptions):
             yield result
 
@@ -184,7 +184,7 @@ class Pattern(PatternPart):
 
     async def asend(self, value: object = None, *, key: str = "") -> Handle:
         """Return the same as `send`, without blocking the event loop."""
-        return await asyncio.to_thread(self.send, value, key=key)
+        return await in_thread(self.send, value, key=key)
 
     def send_many(self, values: Iterable[object], *, key: str = "") -> list[Handle]:
         """Send several values without waiting. All are durable when this returns.

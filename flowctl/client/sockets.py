@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
@@ -14,13 +13,14 @@ from flowctl.client.handles import Approval, Handle, approvals_of
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
+from flowctl.client.threads import in_thread
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
-from flowctl.services.calls import calls, streams
+from flowctl.services.calls import backfills, calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.networks import sockets
 
@@ -93,7 +93,7 @@ class Socket(PatternPart):
         """
         timeout = timeout_seconds(timeout)
         with within(timeout):
-            handle = await asyncio.to_thread(self._send_awaited, value, named, key, timeout)
+            handle = await in_thread(self._send_awaited, value, named, key, timeout)
             return await handle.aresult(timeout)
 
     def stream(
@@ -122,9 +122,7 @@ class Socket(PatternPart):
         """Yield the same as `stream`, without blocking the event loop; the first iteration sends the call."""
         timeout = timeout_seconds(timeout)
         with within(timeout):
-            handle = await asyncio.to_thread(
-                self._send_awaited, value, named, key, timeout, is_stream=True
-            )
+            handle = await in_thread(self._send_awaited, value, named, key, timeout, is_stream=True)
         async for item in handle.astream(timeout):
             yield item
 
@@ -174,7 +172,7 @@ class Socket(PatternPart):
         self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
     ) -> Handle:
         """Return the same as `send`, without blocking the event loop."""
-        return await asyncio.to_thread(self.send, value, key=key, delay=delay, **named)
+        return await in_thread(self.send, value, key=key, delay=delay, **named)
 
     def send_many(
         self, values: Iterable[object], *, key: str = "", delay: Duration = 0.0
@@ -207,8 +205,6 @@ class Socket(PatternPart):
             InvalidInput: the socket has no schedule, or the range is invalid or too long.
             Refused: another user locked the processor.
         """
-        from flowctl.services.calls import backfills
-
         address = self._session.address(self._name)
         return backfills.request(self._session.control, address, str(start), str(end)).due
 

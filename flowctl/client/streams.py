@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from itertools import islice
@@ -10,6 +9,7 @@ from typing import Any
 
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
+from flowctl.client.threads import in_thread
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.ids import CallId
@@ -113,7 +113,7 @@ async def aresults(
     """Yield the same as `results`, without blocking the event loop."""
     while True:
         with within(timeout):
-            if (handle := await asyncio.to_thread(next, stream, None)) is None:
+            if (handle := await in_thread(next, stream, None)) is None:
                 return
             try:
                 result = await handle.aresult(timeout)

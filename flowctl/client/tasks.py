@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import atexit
 from typing import Any
 
 from flowctl.client.durations import options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
+from flowctl.client.threads import in_thread
 from flowctl.client.values import arguments
 from flowctl.clock import within
 from flowctl.config.settings import load
@@ -46,13 +46,13 @@ class ClusterDispatcher(Dispatcher):
 
     async def asend(self, request: Request) -> Handle[Any]:
         """Do the same as `send`, in a thread."""
-        return await asyncio.to_thread(self.send, request)
+        return await in_thread(self.send, request)
 
     async def acall(self, request: Request) -> Any:
         """Do the same as `call`, without blocking the event loop."""
         timeout = timeout_seconds(request.timeout)
         with within(timeout):
-            return await (await asyncio.to_thread(self._send_awaited, request)).aresult(timeout)
+            return await (await in_thread(self._send_awaited, request)).aresult(timeout)
 
     def send_stream(self, request: Request) -> Handle[Any]:
         """Send a call of a stream, whose worker reports new values at once."""
@@ -64,7 +64,7 @@ class ClusterDispatcher(Dispatcher):
 
     async def asend_stream(self, request: Request) -> Handle[Any]:
         """Do the same as `send_stream`, in a thread."""
-        return await asyncio.to_thread(self.send_stream, request)
+        return await in_thread(self.send_stream, request)
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         """Return the handle of a call by its ID."""

@@ -17,6 +17,7 @@ from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.references import MARK
 from flowctl.services.calls import json_text
 from flowctl.services.control import Control
+from flowctl.services.values import payloads
 
 _REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
@@ -101,9 +102,7 @@ def value_of(result: Value, control: Control | None = None) -> Any:
         try:
             if MARK not in body:
                 return json.loads(body)
-            from flowctl.services.values.payloads import python_value  # its imports take time
-
-            return python_value(control, body)
+            return payloads.python_value(control, body)
         except RecursionError as error:
             raise Malformed(
                 "the result is nested too deeply for Python", remedy="read it with flowctl result"

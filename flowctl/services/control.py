@@ -24,6 +24,7 @@ from flowctl.forking import Lock, ProcessBound, notice
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
+from flowctl.services import priority_broker, requested_queues
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker
@@ -296,7 +297,6 @@ def _open_broker(
     settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
 ) -> Broker:
     from flowctl.broker.connect import open_broker
-    from flowctl.services.priority_broker import PriorityBroker, is_ordered
 
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
@@ -304,14 +304,13 @@ def _open_broker(
         name=name,
         connect_timeout=connect_timeout,
         passwords=newer,
-        is_ordered=partial(is_ordered, store),
+        is_ordered=partial(priority_broker.is_ordered, store),
     )
-    broker = cast("Broker", PriorityBroker(broker, store, clock))
+    broker = cast("Broker", priority_broker.PriorityBroker(broker, store, clock))
     if settings.shared:
         from flowctl.broker.rabbit.address import is_by_network
-        from flowctl.services.requested_queues import RequestedQueues
 
         # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
         if is_by_network(settings.broker) and store.requests.are_checked():
-            return cast("Broker", RequestedQueues(broker, store, clock))
+            return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker

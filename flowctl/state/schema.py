@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import SchemaMismatch
-from flowctl.state.db import canvas_tables, tables, traffic_tables, value_tables
+from flowctl.state.db import all_tables, tables, value_tables
 from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
@@ -41,14 +41,6 @@ _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
 _COMMENT = re.compile(r"--.*")
 _LEFTOVER = re.compile(r"DROP \w+ IF EXISTS flowctl_previous_release_")
 """Finds the statements that drop the triggers and functions that releases before 0.6.0 added to a schema."""
-
-ALL: tuple[type[Table], ...] = tuple(
-    table
-    for module in (tables, canvas_tables, traffic_tables, value_tables)
-    for name, table in vars(module).items()
-    if name.endswith("Row")
-)
-"""All tables, parents before children."""
 
 
 @cache
@@ -104,7 +96,7 @@ class Schema(Repository):
 
     def prepare_decoders(self) -> None:
         """Make the decoders of all JSON columns."""
-        for table in ALL:
+        for table in all_tables.ALL:
             for column in table._meta.columns.values():  # noqa: SLF001
                 if isinstance(column, JsonColumn):
                     column.decoder()
@@ -181,7 +173,10 @@ class Schema(Repository):
     def dump(self) -> dict[str, list[dict[str, Any]]]:
         """Return a consistent snapshot of all tables, without the content of large values."""
         chunks = value_tables.ValueChunkRow
-        return {table_name(table): [] if table is chunks else self._rows(table) for table in ALL}
+        return {
+            table_name(table): [] if table is chunks else self._rows(table)
+            for table in all_tables.ALL
+        }
 
     def _rows(self, table: type[Table]) -> list[dict[str, Any]]:
         cursor = self.database.execute(f'SELECT * FROM "{table_name(table)}"')

@@ -21,8 +21,8 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
 from flowctl.services.records import call_pages
 from flowctl.state.accounts import account_rules
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.tables import table_name
-from flowctl.state.schema import ALL
 from flowctl.state.store import open_store
 from tests import stores
 from tests.accounts import OWNER, Team

@@ -32,7 +32,7 @@ from flowctl.services.networks import affected, renamed_queues, renaming, undo
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.timers import CancelledTimers
 from flowctl.services.records import retention
-from flowctl.state import schema
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.fields import JsonColumn
 from flowctl.state.db.tables import table_name
 from schedulerd.flow_cache import FlowCache
@@ -369,7 +369,7 @@ def test_no_operation_loses_a_message(stage, operation):
 def test_each_table_with_messages_has_a_place(stage):
     tables = {
         table_name(table)
-        for table in schema.ALL
+        for table in ALL
         for column in table._meta.columns.values()
         if isinstance(column, JsonColumn) and column._type in (Message, Outgoing)
     }

@@ -9,9 +9,9 @@ import pytest
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import Desired
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.network_scope import CONDITIONS, RECORDS, SHARED
 from flowctl.state.db.tables import table_name
-from flowctl.state.schema import ALL
 from flowctl.state.store import Store
 from tests.approvals import SOCKET, request
 from tests.stores import NOON, apply, finished_commit, ids, names, shop

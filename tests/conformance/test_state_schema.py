@@ -84,8 +84,8 @@ def test_a_newer_schema_is_refused(fresh_url: str) -> None:
 
 @pytest.mark.quick
 def test_tables_match_the_models(store: Store) -> None:
+    from flowctl.state.db.all_tables import ALL
     from flowctl.state.db.tables import table_name
-    from flowctl.state.schema import ALL
 
     store.revision()
     dumped = {name: set(_columns(store, name)) for name in map(table_name, ALL)}

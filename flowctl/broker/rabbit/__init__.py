@@ -7,3 +7,7 @@ confirms; `consume` delivers messages within a `window` that is made of several 
 defines their arguments and translates errors, and `amqp` encodes and decodes messages.
 `management` manages users and policies.
 """
+
+from flowctl.lazy_modules import load_on_first_use
+
+load_on_first_use(__name__)

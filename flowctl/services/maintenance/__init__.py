@@ -1,1 +1,5 @@
 """Administration of an installation: backups, the database, diagnosis and incident reports."""
+
+from flowctl.lazy_modules import load_on_first_use
+
+load_on_first_use(__name__)

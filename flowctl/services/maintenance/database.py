@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.services.control import Control
+from flowctl.services.values import collection, transfers
 
 
 def make_ready(control: Control, *, allow_newer: bool = False) -> None:
@@ -55,12 +56,8 @@ def dump(control: Control) -> dict[str, Any]:
 
 def write_dump(control: Control, write: Callable[[bytes], object]) -> int:
     """Write a dump that `load_dump` reads, and return the number of its rows."""
-    from flowctl.services.values.transfers import (
-        chunks_for_dump,  # every client imports this module
-    )
-
     control.store.check_schema()
-    return control.store.dumps.dump(write, partial(chunks_for_dump, control))
+    return control.store.dumps.dump(write, partial(transfers.chunks_for_dump, control))
 
 
 def load_dump(control: Control, lines: Iterator[str], name: str) -> dict[str, int]:
@@ -77,8 +74,6 @@ def load_dump(control: Control, lines: Iterator[str], name: str) -> dict[str, in
 def drop(control: Control) -> None:
     """Delete all state; queues at the broker are kept."""
     control.may_write()
-    from flowctl.services.values import collection
-
     values = collection.contents_outside(control)
     control.store.drop()
     collection.delete_contents(values)

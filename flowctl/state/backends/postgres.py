@@ -31,7 +31,7 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.forking import sever
-from flowctl.state.accounts.account_errors import explain_denial
+from flowctl.state.accounts import account_errors
 from flowctl.state.backends import postgres_hosts
 from flowctl.state.backends.connections import (
     TOO_MANY,
@@ -349,7 +349,7 @@ class PostgresDriver(Driver):
             remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY
             return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
         if code == "42501" and not _NO_SCHEMA.search(text):
-            return DriverError(Kind.FINAL, explain_denial(error, self.place))
+            return DriverError(Kind.FINAL, account_errors.explain_denial(error, self.place))
         return DriverError(Kind.FINAL, _final(code, text))
 
     def insert(

@@ -19,6 +19,7 @@ from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
 from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.drivers import Mode
@@ -29,7 +30,7 @@ from flowctl.state.db.traffic_tables import OutboxRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow
 from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
 from flowctl.state.requests.sent_messages import TABLE as SENT
-from flowctl.state.schema import ALL, Schema, required_version
+from flowctl.state.schema import Schema, required_version
 
 _PAGE = 1000
 """Rows that are read and written together."""

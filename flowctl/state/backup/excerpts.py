@@ -10,10 +10,11 @@ import msgspec
 from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.backup.dump_format import FORMAT, End, Header, TableHeader
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.database import Repository, snapshot
 from flowctl.state.db.fields import JsonColumn, TextColumn
 from flowctl.state.db.tables import Table, table_name
-from flowctl.state.schema import ALL, required_version
+from flowctl.state.schema import required_version
 
 MOST = 20_000
 """Rows of tables that describe the present state."""

@@ -11,11 +11,11 @@ from typing import NamedTuple
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.states import ACTIVE
 from flowctl.state.calls.outbox import put_timers, timers_of
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, insert, select, update
 from flowctl.state.db.tables import CounterRow, table_name
 from flowctl.state.db.traffic_tables import LeaseRow, OutboxRow
-from flowctl.state.schema import ALL
 
 _REVISION = CounterRow.name == "revision"
 _LEADER = LeaseRow.name == "leader"

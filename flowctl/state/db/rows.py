@@ -17,13 +17,13 @@ from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
+from flowctl.state.db import traffic_tables
 from flowctl.state.db.bulk_sql import insert_new, insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
-from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.text.approval_links import hide_links
 
 S = TypeVar("S", bound=Struct)
@@ -304,6 +304,11 @@ def check_term(database: Database, term: int | None) -> None:
     """
     if term is None:
         return
-    rows = select(database, [LeaseRow.term], LeaseRow.name == "leader", locked=True)
+    rows = select(
+        database,
+        [traffic_tables.LeaseRow.term],
+        traffic_tables.LeaseRow.name == "leader",
+        locked=True,
+    )
     if (found := next(iter(rows), (0,))[0]) != term:
         raise Conflict(f"term {term} of the leader is over, now it is {found}")

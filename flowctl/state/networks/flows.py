@@ -25,9 +25,8 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired, may_request
-from flowctl.planning.health import Health
-from flowctl.recipe.changes.canary_changes import disturbed
-from flowctl.recipe.changes.diff import Changes, diff
+from flowctl.planning import health
+from flowctl.recipe.changes import canary_changes, diff
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import (
@@ -47,11 +46,15 @@ from flowctl.state.db.rows import (
     write_stamp,
 )
 from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow, TaskRow
-from flowctl.state.networks import embedded_networks, flow_queries, network_links
-from flowctl.state.networks.apply_changes import request_processor, write_comments
-from flowctl.state.networks.changed_plugs import update_waiting_calls
-from flowctl.state.networks.moved_sockets import carry_out_all
-from flowctl.state.networks.removal import delete_network, remove_if_idle
+from flowctl.state.networks import (
+    apply_changes,
+    changed_plugs,
+    embedded_networks,
+    flow_queries,
+    moved_sockets,
+    network_links,
+    removal,
+)
 
 
 class Flows(Repository):
@@ -146,7 +149,7 @@ class Flows(Repository):
     @writing
     def apply(
         self,
-        changes: Changes,
+        changes: diff.Changes,
         *,
         expect: int | None,
         recipe: str = "",
@@ -165,8 +168,8 @@ class Flows(Repository):
             return self.network(changes.network)
         self._protect_rollout(changes)
         changes = embedded_networks.with_copies(self.database, changes)
-        carry_out_all(self.database, changes, as_of)
-        update_waiting_calls(self.database, changes)
+        moved_sockets.carry_out_all(self.database, changes, as_of)
+        changed_plugs.update_waiting_calls(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, changes.network)
         embedded_networks.update_copies(self.database, changes)
@@ -180,7 +183,7 @@ class Flows(Repository):
         return self.network(changes.network)
 
     @snapshot
-    def with_copies(self, changes: Changes) -> Changes:
+    def with_copies(self, changes: diff.Changes) -> diff.Changes:
         """Return changes of a recipe with those that `apply` makes in copies of other networks.
 
         Raises:
@@ -201,7 +204,7 @@ class Flows(Repository):
     @writing
     def comment(self, network: str, comments: Sequence[Comment]) -> set[str]:
         """Replace the comments of a recipe, and return the paths of those that differ; the revision stays."""
-        return write_comments(self.database, network, comments)
+        return apply_changes.write_comments(self.database, network, comments)
 
     @snapshot
     def refuse_needed(self, network: str) -> None:
@@ -220,7 +223,7 @@ class Flows(Repository):
         bump_revision(self.database)
         self.network(name)
         self.refuse_needed(name)
-        counts = delete_network(self.database, name, purge=purge)
+        counts = removal.delete_network(self.database, name, purge=purge)
         # An account that is limited to networks cannot write events of none.
         leaves_nothing = purge and not self._has_limited_account()
         record(self.database, "network", name, "removed", network="" if leaves_nothing else name)
@@ -252,11 +255,12 @@ class Flows(Repository):
             )
         if present.requested_status is desired:
             return present
-        request_processor(self.database, network, processor, desired)
+        apply_changes.request_processor(self.database, network, processor, desired)
         bump_revision(self.database, network)
         record(self.database, "processor", processor, "requested", desired, network)
-        removed = desired is Desired.REMOVED and remove_if_idle(self.database, network, processor)
-        return present if removed else self._with_spec(present, present.spec)
+        if desired is Desired.REMOVED and removal.remove_if_idle(self.database, network, processor):
+            return present
+        return self._with_spec(present, present.spec)
 
     @writing
     def rewrite(
@@ -282,12 +286,12 @@ class Flows(Repository):
         if spec.name != processor:
             raise Refused(f'processor "{processor}" cannot be renamed')
         old = NetworkSpec(name=network, processors=(present.spec,))
-        changes = diff(old, NetworkSpec(name=network, processors=(spec,)))
+        changes = diff.diff(old, NetworkSpec(name=network, processors=(spec,)))
         if changes.is_empty:
             return present
         self._check_plugs(network, changes)
         self._protect_rollout(changes)
-        carry_out_all(self.database, changes)
+        moved_sockets.carry_out_all(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, network)
         embedded_networks.update_copies(self.database, changes)
@@ -367,22 +371,22 @@ class Flows(Repository):
         self.restart(network, processor)
 
     @writing
-    def record_health(self, seen: Mapping[tuple[str, str], Health]) -> None:
+    def record_health(self, seen: Mapping[tuple[str, str], health.Health]) -> None:
         """Write the observed health of processors; a changed status becomes an event.
 
         Unchanged values are not written again.
         """
         names = sorted({name for _, name in seen})
         near = [ProcessorRow.name.in_(names)] if len(names) < READ_ALL_FROM else []
-        groups: dict[tuple[str, Health], list[Processor]] = defaultdict(list)
+        groups: dict[tuple[str, health.Health], list[Processor]] = defaultdict(list)
         for old in load(self.database, Processor, ProcessorRow, *near):
             found = seen.get((old.network, old.name))
-            if found is not None and found != Health.of(old):
+            if found is not None and found != health.Health.of(old):
                 groups[old.network, found].append(old)
         for (network, found), alike in groups.items():
             self._record_health(network, found, alike)
 
-    def _record_health(self, network: str, seen: Health, alike: Sequence[Processor]) -> None:
+    def _record_health(self, network: str, seen: health.Health, alike: Sequence[Processor]) -> None:
         for some in chunks(alike):
             names = [processor.name for processor in some]
             where = [ProcessorRow.network == network, ProcessorRow.name.in_(names)]
@@ -392,7 +396,7 @@ class Flows(Repository):
             )
         record_status(self.database, "processor", alike, seen.status, seen.error)
 
-    def _expect(self, changes: Changes, expect: int | None) -> None:
+    def _expect(self, changes: diff.Changes, expect: int | None) -> None:
         rows = select(self.database, [NetworkRow.revision], NetworkRow.name == changes.network)
         name, again = changes.network, "create a new plan"
         if changes.new and rows:
@@ -418,11 +422,11 @@ class Flows(Repository):
             )
         return present
 
-    def _protect_rollout(self, changes: Changes) -> None:
-        if names := disturbed(changes):
+    def _protect_rollout(self, changes: diff.Changes) -> None:
+        if names := canary_changes.disturbed(changes):
             flow_queries.refuse_in_rollout(self.database, changes.network, names)
 
-    def _check_plugs(self, network: str, changes: Changes) -> None:
+    def _check_plugs(self, network: str, changes: diff.Changes) -> None:
         gone = [change.name for change in changes.of("socket", "remove")]
         if not gone:
             return

@@ -21,6 +21,7 @@ from flowctl.model.cluster.stored_values import (
 from flowctl.portable.references import MARK, ids_in
 from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.accounts.accounts import Accounts
+from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.bulk_sql import chunks, delete_keys
 from flowctl.state.db.database import (
     Repository,
@@ -35,7 +36,6 @@ from flowctl.state.db.rows import count, delete, insert, load, select, server_ti
 from flowctl.state.db.tables import NetworkRow, table_name
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
-from flowctl.state.schema import ALL
 
 _INDEXED = {"call": "input", "result": "body", "stream_value": "body"}
 """Records are many, so an index selects those with references."""

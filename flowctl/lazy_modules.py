@@ -1,0 +1,82 @@
+"""Packages whose modules are imported at their first use.
+
+After `load_on_first_use(__name__)` in a package, `from package import module` costs nothing until an attribute
+of the module is read. `from package.module import name` imports it at once, as always. So a program pays only
+for the code that it runs, while imports stay at the top of files, where type checkers and import rules see them.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from importlib import import_module
+from importlib.util import find_spec
+from types import MappingProxyType, ModuleType
+from typing import Any
+
+_named: dict[str, _DeferredModule] = {}
+"""The modules that were named before their import."""
+_imported: dict[str, ModuleType] = {}
+_is_deferring = True
+
+
+class _DeferredModule:
+    """Forwards everything to a module; Python's own locks make its import thread-safe.
+
+    Unlike with `importlib.util.LazyLoader`, it is not in `sys.modules`, where reloaders and freezegun would touch it.
+    """
+
+    __slots__ = ("name",)
+
+    def __init__(self, name: str) -> None:
+        object.__setattr__(self, "name", name)
+
+    def __getattribute__(self, attribute: str) -> Any:
+        return getattr(_module_of(self), attribute)
+
+    def __setattr__(self, attribute: str, value: object) -> None:
+        setattr(_module_of(self), attribute, value)
+
+    def __delattr__(self, attribute: str) -> None:
+        delattr(_module_of(self), attribute)
+
+    def __repr__(self) -> str:
+        return repr(_module_of(self))
+
+
+def _module_of(deferred: _DeferredModule) -> ModuleType:
+    name = object.__getattribute__(deferred, "name")
+    if name not in _imported:
+        _imported[name] = import_module(name)
+    return _imported[name]
+
+
+def load_on_first_use(package: str, exports: Mapping[str, str] = MappingProxyType({})) -> None:
+    """Defer the modules of a package; `exports` has the module of each name that the package itself offers."""
+
+    def find(attribute: str) -> object:
+        if attribute in exports:
+            return getattr(import_module(f"{package}.{exports[attribute]}"), attribute)
+        name = f"{package}.{attribute}"
+        if _is_deferring and _is_module_name(attribute) and find_spec(name):
+            return _named.setdefault(name, _DeferredModule(name))
+        raise AttributeError(f"module {package!r} has no attribute {attribute!r}")
+
+    members = vars(sys.modules[package])
+    members["__getattr__"] = find
+    members["__dir__"] = lambda: sorted({*members, *exports})
+
+
+def _is_module_name(attribute: str) -> bool:
+    return attribute.isidentifier() and not attribute.startswith("_")
+
+
+def stop_deferring() -> None:
+    """Import all modules that were named, and further ones at once.
+
+    Daemons call this: an upgrade may replace their files while they run, and a first call must not wait.
+    """
+    global _is_deferring
+    _is_deferring = False
+    for name in list(_named):
+        import_module(name)

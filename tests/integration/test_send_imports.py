@@ -1,0 +1,98 @@
+"""An application that only sends imports only what a send needs."""
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable
+
+import pytest
+
+SHOP = """
+from flowctl import App
+
+app = App("shop")
+
+@app.task
+def total(amount: int) -> int:
+    return amount
+"""
+PROJECT = """
+from celery import Celery
+
+app = Celery("project")
+app.conf.update(broker_transport="flowctl.celery:Transport", result_backend="flowctl://")
+
+@app.task
+def total(amount):
+    return amount
+"""
+APPLY = """
+from flowctl import Flow
+import shop
+
+with Flow() as flow:
+    flow.apply(shop.app)
+    flow.apply(celery="project")
+"""
+SENDS = {
+    "flow": "from flowctl import Flow; Flow('shop').open().tasks.total.send(amount=1)",
+    "task": "import shop; shop.total.send(1)",
+    "celery": "import project; project.total.delay(1)",
+}
+MOST_MODULES = 190
+UNUSED_FOLDERS = re.compile(
+    r"flowctl\.(authoring|cli|extensions|planning|recipe|render)\."
+    r"|flowctl\.services\.(cluster|hosts|local|monitoring|queues|sources)\."
+)
+UNUSED_LIBRARIES = {"agentd", "cronsim", "jsonschema_rs", "psutil", "rich", "textual", "typer"}
+PRINT_MODULES = """
+import sys
+print(*(name for name, module in sys.modules.items() if "." not in name or not hasattr(module, "__path__")))
+print(sum(name.startswith("flowctl") for name in sys.modules))
+"""
+
+Run = Callable[[str], str]
+
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param("embedded", marks=pytest.mark.quick), pytest.param("servers", marks=pytest.mark.slow("servers"))],
+)  # fmt: skip
+def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Run:
+    """Return a function that runs a program in a project whose applications are applied."""
+    folder = tmp_path_factory.mktemp("project")
+    (folder / "shop.py").write_text(SHOP)
+    (folder / "project.py").write_text(PROJECT)
+    (folder / "requirements.txt").write_text("celery\n")
+    variables = os.environ | {"FLOWCTL_HOME": str(tmp_path_factory.mktemp("home"))}
+    if request.param == "servers":
+        variables["FLOWCTL_STATE"] = request.getfixturevalue("postgres_module_url")
+        variables["FLOWCTL_BROKER"] = request.getfixturevalue("rabbit_url")
+
+    def python(*words: str) -> str:
+        done = subprocess.run(
+            [sys.executable, *words], cwd=folder, env=variables, capture_output=True, text=True
+        )
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    python("-m", "flowctl", "db", "migrate")
+    python("-c", APPLY)
+    for program in SENDS.values():  # without daemons, the first send declares the queue
+        python("-c", program)
+    return lambda program: python("-c", program)
+
+
+@pytest.mark.parametrize("sender", SENDS)
+def test_send_imports_neither_planning_nor_rendering_nor_administration(
+    run: Run, sender: str
+) -> None:
+    names, count = run(SENDS[sender] + PRINT_MODULES).splitlines()
+    modules = set(names.split())
+    assert "flowctl.services.calls.publishing" in modules
+    assert sorted(filter(UNUSED_FOLDERS.match, modules)) == []
+    assert modules & UNUSED_LIBRARIES == set()
+    assert int(count) <= MOST_MODULES
+    if sender != "celery" and "pika" not in modules:
+        assert modules & {"asyncio", "yaml"} == set()
