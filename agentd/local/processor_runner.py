@@ -323,8 +323,9 @@ def _runner(
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
     switcher.show(context)
+    python = partial(SharedPython, context=context) if is_shared else Python
     with _installed(sending.Refusing(), switcher):
-        source, tasks = _load(assignment, identity, control, SharedPython if is_shared else Python)
+        source, tasks = _load(assignment, identity, control, python)
     return ProcessorRunner(
         assignment=assignment,
         triage=_triage(control, assignment, identity),
@@ -390,7 +391,10 @@ def _identity(control: Control, assignment: Assignment, environment: BuiltEnviro
 
 
 def _load(
-    assignment: Assignment, identity: Identity, control: Control, python: type[Python]
+    assignment: Assignment,
+    identity: Identity,
+    control: Control,
+    python: Callable[[dict[str, Any]], Python],
 ) -> tuple[Python | Command | ContainedCode, tuple[Task, ...]]:
     if _needs_process(identity):
         contained = ContainedCode(assignment, identity, control.clock)

@@ -8,13 +8,16 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
+from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
+from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
@@ -33,12 +36,33 @@ class SharedPython(Python):
 
     is_shared = True
 
-    def __init__(self, setup: dict[str, Any]) -> None:
+    def __init__(self, setup: dict[str, Any], context: ProcessorContext | None) -> None:
         super().__init__(setup)
+        self._context = context
         self.errors: dict[str, BaseException] = {}
         """By call; that of its last attempt."""
         self.test_outcome: BaseException | None = None
         """What `pytest.fail`, `skip` or a time limit of the test raised in a call; no retry may hide it."""
+
+    def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
+        """Return the tasks with these names, after the hooks of their apps have run."""
+        tasks = super().describe(names)
+        if isinstance(self._loop, LastingLoop):
+            self._loop.end_replaced_tasks()
+        return tasks
+
+    def event_loop(self) -> EventLoop:
+        """Return the event loop of the test process."""
+        if self._loop is None or self._loop.is_closed:
+            self._loop = LastingLoop(self._owner, self._modules_of_flow)
+        return self._loop
+
+    def _modules_of_flow(self) -> list[ModuleType]:
+        """Return the modules that each flow loads again."""
+        context = self._context
+        if not (context and context.sources):
+            return []
+        return [module for name, module in list(sys.modules.items()) if _is_own(context, name)]
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call; its exception is logged."""
@@ -147,7 +171,7 @@ def _without_event_loop() -> Iterator[None]:
 @contextmanager
 def _private_modules(context: ProcessorContext) -> Iterator[None]:
     """Show the modules of code that the test cannot import, in place of others with their names."""
-    package = context.program.partition(":")[0].partition(".")[0]
+    package = _package(context)
     is_in_files = any(
         Path(folder, package).is_dir() or Path(folder, f"{package}.py").exists()
         for folder in context.sources
@@ -159,14 +183,18 @@ def _private_modules(context: ProcessorContext) -> Iterator[None]:
     try:
         yield
     finally:
-        new = [name for name in sys.modules.keys() - common if _is_own(context, name, package)]
+        new = [name for name in sys.modules.keys() - common if _is_own(context, name)]
         context.modules = {name: sys.modules.pop(name) for name in new}
         sys.modules.update(hidden)
 
 
-def _is_own(context: ProcessorContext, name: str, package: str) -> bool:
+def _package(context: ProcessorContext) -> str:
+    return context.program.partition(":")[0].partition(".")[0]
+
+
+def _is_own(context: ProcessorContext, name: str) -> bool:
     """Return whether a module is part of the code, and not of a virtual environment in its folder."""
     file = getattr(sys.modules[name], "__file__", None)
     if file is None:
-        return name.partition(".")[0] == package
+        return name.partition(".")[0] == _package(context)
     return "site-packages" not in file and context.owns(sys.modules[name])

@@ -1,4 +1,4 @@
-"""The event loop of async functions; it is kept between calls, for connections and their tasks.
+"""The event loop of async functions; it also runs between calls, for connections and their tasks.
 
 When a call fails, the tasks that it started are cancelled: else they would continue in the next call.
 Background tasks stay. They are recognised by what asyncio requires of them: the code keeps a reference.
@@ -8,15 +8,18 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 import sys
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from .failures import format_frames
 from .interrupts import GRACE, interrupts
+from .wire import Wire
 
 _TEMPORARY = (asyncio.AbstractEventLoop, asyncio.Handle, types.TracebackType)
 """Objects that refer to every task that waits, or ran."""
@@ -24,14 +27,18 @@ _SEARCH_SHARE = 0.05
 """Share of its time that a loop with many calls may search for the tasks of failed ones."""
 _MOST_SHOWN = 10
 """Maximum tasks in the traceback of an interrupted call."""
+_LONG_PAUSE = 0.01
+"""Seconds after which a loop that did not run catches up."""
+_CATCH_UP_TURNS = 10
+"""Turns of the loop in which the end of a connection reaches its pool, also through TLS."""
 
 
 class EventLoop:
     """Runs the coroutines of calls; `owner` is the module or instance that has the functions."""
 
     def __init__(self, owner: object, *, is_shared: bool = False) -> None:
-        self._owner, self._is_shared = owner, is_shared
-        self.loop = asyncio.new_event_loop()
+        self._owner = owner
+        self.loop = self._open()
         self.loop.set_task_factory(self._create_task)
         if not is_shared:
             asyncio.set_event_loop(self.loop)
@@ -46,6 +53,10 @@ class EventLoop:
         self._failed: set[Any] = set()
         """The tasks of those calls that failed since the last search for what they left."""
         self._next_search = 0.0
+        self._ran_at = -_LONG_PAUSE
+
+    def _open(self) -> asyncio.AbstractEventLoop:
+        return asyncio.new_event_loop()
 
     @property
     def is_closed(self) -> bool:
@@ -57,6 +68,7 @@ class EventLoop:
         if self.run_for_thread:
             return self.run_for_thread(coroutine)
         if self._main is None:
+            self._catch_up()
             self._earlier = asyncio.all_tasks(self.loop)
         self._main = asyncio.Task(coroutine, loop=self.loop)
         interrupts.cancel_coroutine = self.cancel
@@ -66,6 +78,44 @@ class EventLoop:
         finally:
             interrupts.cancel_coroutine = None
             interrupts.awaiting_frames = tuple
+            self._ran_at = self.loop.time()
+
+    def run_until_frame(self, wire: Wire) -> None:
+        """Between calls: run until the worker has sent a frame."""
+        if not self._can_run():
+            return
+        if wire.has_data:
+            self._catch_up()  # a backlog of plain calls must not starve background tasks
+            return
+        is_readable = False
+
+        def stop() -> None:
+            nonlocal is_readable
+            is_readable = True
+            self.loop.stop()
+
+        self.loop.add_reader(wire.fileno(), stop)
+        os.set_blocking(wire.fileno(), True)  # uvloop changes it
+        while not is_readable:  # the code may stop the loop, too
+            self._run_until_stopped()
+        self.loop.remove_reader(wire.fileno())
+
+    def _catch_up(self) -> None:
+        """Handle what happened while the loop did not run; else a call would take a closed connection."""
+        if abs(self.loop.time() - self._ran_at) >= _LONG_PAUSE and self._can_run():
+            for _ in range(_CATCH_UP_TURNS):
+                self.loop.stop()  # before a run, it means one turn
+                self._run_until_stopped()
+
+    def _run_until_stopped(self) -> None:
+        with suppress(SystemExit):  # that of a background task ends only this task
+            self.loop.run_forever()
+        self._ran_at = self.loop.time()
+
+    def _can_run(self) -> bool:
+        """Return False if the code has closed the loop, runs it in a thread, or runs another one in this thread."""
+        has_other = asyncio._get_running_loop() is not None  # noqa: SLF001
+        return not (has_other or self.is_closed or self.loop.is_running())
 
     def cancel(self) -> str | None:
         """In a signal handler: cancel the call and return where it waits.
@@ -101,7 +151,7 @@ class EventLoop:
     def _search_leftovers(self) -> None:
         began, failed, self._failed = self.loop.time(), self._failed, set()
         tasks = [task for task in self._parents if not task.done() and self.origin(task) in failed]
-        kept = _background_tasks([self._owner, sys.modules]) - failed if tasks else set()
+        kept = background_tasks([self._owner, sys.modules]) - failed if tasks else set()
         for task in tasks:
             if not self._descends(task, kept):
                 task.cancel()
@@ -117,12 +167,11 @@ class EventLoop:
         """Cancel all tasks, as `asyncio.run` does; an executor's loop stays open for `atexit` handlers."""
         if not self.is_closed:
             self._end(lambda: asyncio.all_tasks(self.loop))
-        if self._is_shared:
-            self.loop.close()
 
     def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
         task = asyncio.Task(coroutine, loop=loop, **options)
-        self._parents[task] = asyncio.current_task(loop)
+        if self._main is not None or self.run_for_thread:
+            self._parents[task] = asyncio.current_task(loop)
         return task
 
     def _new_tasks(self) -> set[Any]:
@@ -133,7 +182,7 @@ class EventLoop:
         tasks = {task for task in self._new_tasks() if not self._descends(task, self._earlier)}
         if tasks <= {self._main}:
             return tasks
-        kept = _background_tasks([self._owner, sys.modules]) - {self._main}
+        kept = background_tasks([self._owner, sys.modules]) - {self._main}
         return {task for task in tasks if not self._descends(task, kept)}
 
     def _descends(self, task: Any, background: set[Any]) -> bool:
@@ -157,14 +206,14 @@ class EventLoop:
         return True
 
 
-def _background_tasks(roots: list[Any]) -> set[Any]:
-    """Return the tasks that these objects refer to.
+def background_tasks(roots: list[Any], hidden: Iterable[Any] = ()) -> set[Any]:
+    """Return the tasks that these objects refer to, except through `hidden` ones.
 
     Libraries also refer to tasks that use a connection or hold a lock. So those of a `gather` count
     only if the `gather` itself is kept.
     """
     found = set()
-    for future in _futures(roots):
+    for future in _futures(roots, hidden):
         callbacks = getattr(future, "_callbacks", None) or ()
         if not any("gather." in _name(callback) for callback, _ in callbacks):
             found.add(future)
@@ -177,9 +226,10 @@ def _name(callback: Any) -> str:
     return str(getattr(callback, "__qualname__", ""))
 
 
-def _futures(roots: list[Any]) -> Iterator[Any]:
+def _futures(roots: list[Any], hidden: Iterable[Any]) -> Iterator[Any]:
     """Yield the futures that can be reached from these objects, but not through another future."""
-    seen: set[int] = set()
+    seen = set(map(id, hidden))
+    opaque = (EventLoop, *_TEMPORARY)
     level = roots
     while level:
         following = []
@@ -189,7 +239,7 @@ def _futures(roots: list[Any]) -> Iterator[Any]:
                 kind = type(item)  # `isinstance` would run the code of proxies
                 if issubclass(kind, asyncio.Future):
                     yield item
-                elif kind is not EventLoop and not issubclass(kind, _TEMPORARY):
+                elif not issubclass(kind, opaque):
                     following.append(item)
         level = gc.get_referents(*following)
 

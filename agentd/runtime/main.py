@@ -131,7 +131,7 @@ def serve(wire: Wire) -> int:
 def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
     """Run calls until the executor is to exit."""
     route: dict[str, Any] = {}
-    while (frame := wire.receive()) is not None and frame[0] != STOP:
+    while (frame := _next_frame(wire, source)) is not None and frame[0] != STOP:
         kind, head, body = frame
         if kind == ROUTE:
             route = head
@@ -143,6 +143,13 @@ def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
     if frame is None:
         source.stop()
         os._exit(0)  # the worker is gone: threads of user code must not keep this process alive
+
+
+def _next_frame(wire: Wire, source: Python | Command) -> tuple[int, Any, bytes] | None:
+    """Wait for a frame; the event loop of async functions runs meanwhile, if there is one."""
+    if isinstance(source, Python) and (loop := source._loop):  # noqa: SLF001 - `event_loop` would create one
+        loop.run_until_frame(wire)
+    return wire.receive()
 
 
 def main() -> int:

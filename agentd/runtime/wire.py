@@ -109,6 +109,11 @@ class Wire:
         elif grant := self.streams.get(head["id"]):
             grant()
 
+    @property
+    def has_data(self) -> bool:
+        """Whether a part of the next frame was already read from the socket."""
+        return bool(self._buffer)
+
     def fileno(self) -> int:
         """Return the descriptor of the socket."""
         return self._socket.fileno()
