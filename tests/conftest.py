@@ -18,6 +18,14 @@ from tests.needs import SERVERS, need, need_root
 from tests.servers import podman, postgres, rabbitmq
 
 _WRITES_NO_BYTECODE = sys.dont_write_bytecode
+# No test may find the AWS credentials of its user or machine.
+for _name in [name for name in os.environ if name.startswith("AWS_")]:
+    del os.environ[_name]
+os.environ.update(
+    AWS_EC2_METADATA_DISABLED="true",
+    AWS_CONFIG_FILE=os.devnull,
+    AWS_SHARED_CREDENTIALS_FILE=os.devnull,
+)
 # A shell that starts something in the background makes it deaf to Ctrl-C, and all that it starts:
 # what tests start must hear it all the same.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

@@ -62,7 +62,8 @@ _INHERITED = (
         "FLOWCTL_FAILPOINT",
     }
 )
-_INHERITED_PREFIXES = ("LC_", "PYTHON", *engine.PREFIXES)
+_INHERITED_PREFIXES = ("LC_", "PYTHON", "AWS_", *engine.PREFIXES)
+"""Those of AWS are for a bucket of large values; executors do not get them."""
 MAX_LOG_SIZE = 8 << 20
 _LOG_KEPT = 1 << 20
 _TAIL = 2000

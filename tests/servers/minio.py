@@ -28,7 +28,8 @@ class MinioServer:
     def __init__(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="flowctl-minio-"))
         self._address = f"127.0.0.1:{free_port()}"
-        self.url = f"s3://{BUCKET}/flows?endpoint=http://{self._address}"
+        self.endpoint = f"http://{self._address}"
+        self.url = f"s3://{BUCKET}/flows?endpoint={self.endpoint}"
         self._process: subprocess.Popen[bytes] | None = None
 
     def client(self) -> Any:
@@ -37,7 +38,7 @@ class MinioServer:
 
         return boto3.Session(*CREDENTIALS.values()).client(
             "s3",
-            endpoint_url=f"http://{self._address}",
+            endpoint_url=self.endpoint,
             region_name="us-east-1",
             config=Config(retries={"total_max_attempts": 1}, proxies={}),
         )

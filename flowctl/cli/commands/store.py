@@ -7,12 +7,16 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_done, show_table
+from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.render.cluster.retention import stores_table
 from flowctl.services.values import configuration
 
 app = command_app(group=True)
+_NO_CREDENTIALS = (
+    "warning: no credentials are stored, since these are temporary or from a profile or role; "
+    "each host needs its own, or its calls with large values wait"
+)
 
 
 @app.command(name="ls", epilog="flowctl store ls")
@@ -41,10 +45,13 @@ def set_store(
 ) -> None:
     """Choose where the whole cluster stores new large values.
 
-    The store is tested first. Earlier values stay readable where they are. The credentials of a bucket are
-    read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored as a secret.
+    The store is tested first. Earlier values stay readable where they are. For a bucket, AWS_ACCESS_KEY_ID
+    and AWS_SECRET_ACCESS_KEY are stored as a secret. With a profile, a role or temporary credentials, nothing is
+    stored, and each host uses its own.
     """
     session = session_of(ctx)
     with session.control() as control:
-        place = configuration.set_store(control, store)
+        place, needs_host_credentials = configuration.set_store(control, store)
+    if needs_host_credentials:
+        print_message(session.flags, _NO_CREDENTIALS)
     show_done(session.flags, "store", place, f"large values are stored in {place}", {"done": "set"})

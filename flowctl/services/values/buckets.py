@@ -1,105 +1,162 @@
-"""S3-compatible buckets as stores of values; the only module that uses boto3."""
+"""S3-compatible buckets as stores of values; only this module and `bucket_clients` use boto3."""
 
 from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
-from functools import lru_cache
+from functools import lru_cache, partial
+from math import inf
 from pathlib import Path
-from urllib.parse import parse_qsl, urlsplit
+from typing import Any, NamedTuple, TypeVar
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
+from flowctl.portable.references import new_value_id
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
+from flowctl.services.values import bucket_clients
 
-VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+T = TypeVar("T")
 _OPTIONS = ("endpoint", "region")
 _FULL = ("StorageFull", "QuotaExceeded", "InsufficientStorage", "quota exceeded")
+_MISSING = ("404", "NoSuchKey")
+_DENIED = ("403", "AccessDenied")
+_INVALID_CREDENTIALS = (
+    "400", "ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "InvalidTokenId", "SignatureDoesNotMatch",
+)  # fmt: skip
+"""The answer to HEAD has only a number."""
+_RIGHTS = "s3:GetObject, s3:PutObject and s3:DeleteObject"
+_PROBE = ".flowctl-probe"
+"""An empty object that shows whether objects can be read."""
+_SEARCH_PAUSE = 30.0
+"""Seconds between searches for credentials on a host without any; the one for a role takes seconds."""
 _keys_in = lru_cache(PrivateKeys)
 
 
 class Bucket:
     """One object for each value; large ones are transferred in parts."""
 
-    def __init__(self, url: str, credentials: str) -> None:
-        """Prepare a client for `KEY_ID:SECRET`; it never looks for other credentials."""
-        try:
-            import boto3
-            from boto3.s3.transfer import TransferConfig
-            from botocore.config import Config
-        except ImportError as error:
-            raise Misconfigured(
-                f"the value store {url} needs boto3 on this host",
-                remedy="pip install 'flowctl-cluster[s3]', where flowctl is installed",
-            ) from error
-        self._name, self._prefix, options = parse(url)
-        key_id, _, secret = credentials.partition(":")
-        self._client = boto3.Session(key_id, secret).client(
-            "s3",
-            endpoint_url=options.get("endpoint"),
-            region_name=options.get("region", "us-east-1"),
-            config=Config(
-                connect_timeout=5,
-                retries={"mode": "standard"},
-                defaults_mode="legacy",
-                max_pool_connections=32,
-                # Many compatible servers refuse the newer checksums.
-                request_checksum_calculation="when_required",
-                response_checksum_validation="when_required",
-            ),
-        )
+    def __init__(self, url: str, client: Any, *, has_host_credentials: bool) -> None:
+        from boto3.s3.transfer import TransferConfig
+
+        self._url, self._client = url, client
+        self._has_host_credentials = has_host_credentials
+        self._name, self._prefix, _ = parse(url)
         self._transfer = TransferConfig(
             max_concurrency=6, max_io_queue=16, preferred_transfer_client="classic"
         )
+        self.was_refused = False
+        """Whether the server has refused the credentials of this host, which may have newer ones."""
 
     def put(self, value_id: str, path: Path, *, may_link: bool) -> None:
-        """Upload a file."""
-        with _as_os_error():
-            key = self._prefix + value_id
-            self._client.upload_file(str(path), self._name, key, Config=self._transfer)
+        """Upload a file.
+
+        Raises:
+            Misconfigured: the credentials of this host are refused; they may be for something else.
+        """
+        key = self._prefix + value_id
+        try:
+            with self._as_os_error():
+                self._client.upload_file(str(path), self._name, key, Config=self._transfer)
+        except _RefusedError as error:
+            if not self._has_host_credentials:
+                raise
+            raise Misconfigured(
+                f"the value store {self._url} refuses the AWS credentials of this host: {error.strerror}"
+            ) from error
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Download a value."""
-        with _as_os_error():
-            key = self._prefix + value_id
-            self._client.download_file(self._name, key, str(path), Config=self._transfer)
+        place = self._name, self._prefix + value_id, str(path)
+        self._read(partial(self._client.download_file, *place, Config=self._transfer))
 
     def chunks(self, value_id: str) -> Iterator[bytes]:
         """Yield the content of a value."""
-        with _as_os_error():
-            found = self._client.get_object(Bucket=self._name, Key=self._prefix + value_id)
-            with closing(found["Body"]) as body:
-                yield from body.iter_chunks(CHUNK)
+        found = self._read(partial(self._client.get_object, **self._place(value_id)))
+        with self._as_os_error(), closing(found["Body"]) as body:
+            yield from body.iter_chunks(CHUNK)
 
     def delete(self, value: StoredValue) -> None:
         """Delete an object, and the parts that an interrupted upload left."""
-        place = {"Bucket": self._name, "Key": self._prefix + value.id}
-        with _as_os_error():
+        place = self._place(value.id)
+        with self._as_os_error():
             self._client.delete_object(**place)
         if value.size >= self._transfer.multipart_threshold:
-            with suppress(OSError), _as_os_error():  # a policy may not allow it
+            with suppress(OSError), self._as_os_error():  # a policy may not allow it
                 found = self._client.list_multipart_uploads(Bucket=self._name, Prefix=place["Key"])
                 for upload in found.get("Uploads", ()):
                     self._client.abort_multipart_upload(**place, UploadId=upload["UploadId"])
 
+    def _place(self, name: str) -> dict[str, str]:
+        return {"Bucket": self._name, "Key": self._prefix + name}
 
-@contextmanager
-def _as_os_error() -> Iterator[None]:
-    from boto3.exceptions import Boto3Error
-    from botocore.exceptions import BotoCoreError, ClientError
-
-    try:
-        yield
-    except (Boto3Error, BotoCoreError, ClientError) as error:
-        code = error.response["Error"].get("Code") if isinstance(error, ClientError) else ""
-        if code in ("404", "NoSuchKey"):
+    def _read(self, request: Callable[[], T]) -> T:
+        """Request an object. Without s3:ListBucket, AWS denies the access to a missing one."""
+        try:
+            with self._as_os_error():
+                return request()
+        except _DeniedError:
+            if not self._denies_only_missing_objects():
+                raise
+        try:
+            with self._as_os_error():
+                return request()  # the right may have been granted before the probe
+        except _DeniedError as error:
             raise FileNotFoundError(errno.ENOENT, "it has no such object") from error
-        is_full = any(word in str(error) for word in _FULL)
-        reason = str(error).rpartition("An error occurred ")[2]
-        raise OSError(errno.ENOSPC if is_full else errno.EIO, reason) from error
+
+    def _denies_only_missing_objects(self) -> bool:
+        with suppress(OSError), self._as_os_error():  # it may be there already
+            self._client.put_object(**self._place(_PROBE), Body=b"")
+        if self._error_of_head(_PROBE) is not None:
+            return False
+        return isinstance(self._error_of_head(new_value_id()), _DeniedError)
+
+    def _error_of_head(self, name: str) -> OSError | None:
+        try:
+            with self._as_os_error():
+                self._client.head_object(**self._place(name))
+        except OSError as error:
+            return error
+        return None
+
+    @contextmanager
+    def _as_os_error(self) -> Iterator[None]:
+        from boto3.exceptions import Boto3Error
+        from botocore.exceptions import BotoCoreError, ClientError
+
+        try:
+            yield
+        # botocore raises RuntimeError if renewed credentials have expired, too.
+        except (Boto3Error, BotoCoreError, ClientError, RuntimeError) as error:
+            # The error of an upload wraps that of its request.
+            causes = [item for item in (error, error.__context__) if isinstance(item, ClientError)]
+            code = causes[0].response["Error"].get("Code", "") if causes else ""
+            converted = _os_error(code, str(error).rpartition("An error occurred ")[2])
+            self.was_refused |= isinstance(converted, _RefusedError) and self._has_host_credentials
+            raise converted from error
+
+
+class _RefusedError(PermissionError):
+    """The server refused the credentials of a request."""
+
+
+class _DeniedError(_RefusedError):
+    """They may be valid, and lack a right."""
+
+
+def _os_error(code: str, reason: str) -> OSError:
+    if code in _MISSING:
+        return FileNotFoundError(errno.ENOENT, "it has no such object")
+    if any(word in reason for word in _FULL):
+        return OSError(errno.ENOSPC, reason)
+    if code in _DENIED:
+        return _DeniedError(errno.EACCES, f"{reason.rstrip('.')}; flowctl needs {_RIGHTS}")
+    if code in _INVALID_CREDENTIALS:
+        return _RefusedError(errno.EACCES, reason)
+    return OSError(errno.EIO, reason)
 
 
 def parse(url: str) -> tuple[str, str, dict[str, str]]:
@@ -120,7 +177,7 @@ def parse(url: str) -> tuple[str, str, dict[str, str]]:
     if "@" in url:
         raise InvalidInput(
             "the URL of a store must not contain credentials",
-            remedy=f"set {' and '.join(VARIABLES)}",
+            remedy=f"set {' and '.join(bucket_clients.VARIABLES)}",
         )
     if unknown := options.keys() - _OPTIONS:
         raise InvalidInput(f'unknown option "{min(unknown)}" of the store', remedy=remedy)
@@ -131,14 +188,38 @@ def parse(url: str) -> tuple[str, str, dict[str, str]]:
     return parts.netloc, prefix and f"{prefix}/", options
 
 
-def credentials_here() -> str:
-    """Return the credentials in the environment of this process; empty if it has none."""
-    found = [os.environ.get(name, "").strip() for name in VARIABLES]
-    return ":".join(found) if all(found) else ""
+def with_options(url: str, options: dict[str, str]) -> str:
+    """Return a valid URL with further options.
+
+    >>> with_options("s3://data/flows?region=eu-west-1", {"endpoint": "http://store:9000"})
+    's3://data/flows?region=eu-west-1&endpoint=http://store:9000'
+    """
+    query = urlencode(parse(url)[2] | options, safe=":/@[]")
+    return f"{url.partition('?')[0]}?{query}"
+
+
+def new_bucket(url: str, credentials: str) -> Bucket | None:
+    """Return a bucket for `KEY_ID:SECRET`, or else for the credentials of this host; None if it has none.
+
+    Raises:
+        InvalidInput: the URL is invalid.
+        Misconfigured: boto3 is missing, or the settings of AWS on this host are invalid.
+    """
+    client = bucket_clients.open_client(url, parse(url)[2], credentials)
+    return None if client is None else Bucket(url, client, has_host_credentials=not credentials)
+
+
+class _Opened(NamedTuple):
+    bucket: Bucket | None
+    until: float
+    """Monotonic seconds."""
+
+
+_opened: dict[tuple[object, ...], _Opened] = {}
 
 
 def open_bucket(control: Control, url: str) -> Bucket:
-    """Return a configured bucket; a host without the key for secrets needs its own credentials.
+    """Return a configured bucket, with the stored credentials if this host can decrypt them, else with its own.
 
     Raises:
         Misconfigured: this host has neither.
@@ -148,15 +229,20 @@ def open_bucket(control: Control, url: str) -> Bucket:
         credentials = _keys_in(control.settings.secret_keys).decrypt(stored) if stored else ""
     except Refused:
         credentials = ""
-    if not (credentials := credentials or credentials_here()):
-        raise Misconfigured(
-            f"this host has no credentials for the value store {url}",
-            remedy=f"copy the keys for secrets to {control.settings.secret_keys}, or set {' and '.join(VARIABLES)}",
-        )
-    return _bucket(url, credentials, os.getpid())
+    if bucket := _cached_bucket(url, credentials, control.clock.monotonic()):
+        return bucket
+    own = f"give it a role, a profile, or {' and '.join(bucket_clients.VARIABLES)}"
+    keys = f"copy the keys for secrets to {control.settings.secret_keys}, or " if stored else ""
+    raise Misconfigured(
+        f"this host has no credentials for the value store {url}", remedy=keys + own
+    )
 
 
-@lru_cache(maxsize=8)
-def _bucket(url: str, credentials: str, _pid: int) -> Bucket:
-    """Return the client of this process: a forked one must not use the connections of its parent."""
-    return Bucket(url, credentials)
+def _cached_bucket(url: str, credentials: str, now: float) -> Bucket | None:
+    """Return the bucket of this process: a forked one must not use the connections of its parent."""
+    key = url, credentials, os.getpid()
+    opened = _opened.get(key)
+    if opened is None or now >= opened.until or (opened.bucket and opened.bucket.was_refused):
+        bucket = new_bucket(url, credentials)
+        opened = _opened[key] = _Opened(bucket, inf if bucket else now + _SEARCH_PAUSE)
+    return opened.bucket

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -21,7 +22,15 @@ from flowctl.portable.references import new_value_id
 from flowctl.services import change_log
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
-from flowctl.services.values import buckets, stores
+from flowctl.services.values import bucket_clients, buckets, stores
+
+
+class ChosenStore(NamedTuple):
+    """The store of new values."""
+
+    place: str
+    needs_host_credentials: bool
+    """Whether it is a bucket without stored credentials."""
 
 
 def usage(control: Control) -> list[StoreUsage]:
@@ -35,16 +44,19 @@ def usage(control: Control) -> list[StoreUsage]:
     ]
 
 
-def set_store(control: Control, url: str) -> str:
-    """Check that a store works, and let it get all new values, and return its place; earlier values stay.
+def set_store(control: Control, url: str) -> ChosenStore:
+    """Check that a store works, and let it get all new values; earlier values stay.
 
     Raises:
         InvalidInput: the address is invalid, or credentials are missing.
+        Misconfigured: the settings of AWS on this host are invalid, or their credentials are refused.
         Unavailable: it cannot be written or read; nothing was changed.
     """
     control.may_write()
     credentials = None
-    if url.startswith("s3://"):
+    is_bucket = url.startswith("s3://")
+    if is_bucket:
+        url = _bucket_url(control, url)
         credentials = _prepare_bucket(control, url)
     elif url not in (DEFAULT, DATABASE):
         url = _prepare_directory(control, url)
@@ -53,17 +65,31 @@ def set_store(control: Control, url: str) -> str:
     change_log.note(
         control, "update", f"flowctl store set {url}", (), f"values are stored in {url}"
     )
-    return stores.place_of(control, stores.resolve(control, url))
+    place = stores.place_of(control, stores.resolve(control, url))
+    return ChosenStore(place, needs_host_credentials=is_bucket and credentials is None)
 
 
-def _prepare_bucket(control: Control, url: str) -> Secret:
-    buckets.parse(url)
-    if not (credentials := buckets.credentials_here()):
+def _bucket_url(control: Control, url: str) -> str:
+    """Return a URL with the endpoint and the region that are configured here, since other hosts may lack them."""
+    added = bucket_clients.configured_options(url, buckets.parse(url)[2])
+    is_known = any(setting.url == url for setting in control.store.values.settings())
+    if not added or (is_known and "endpoint" not in added):  # new credentials for its values
+        return url
+    return buckets.with_options(url, added)
+
+
+def _prepare_bucket(control: Control, url: str) -> Secret | None:
+    """Test a bucket, and return the credentials to store; temporary ones would expire."""
+    credentials = bucket_clients.lasting_credentials()
+    if (bucket := buckets.new_bucket(url, credentials)) is None:
         raise InvalidInput(
             "a bucket needs credentials",
-            remedy=f"set {' and '.join(buckets.VARIABLES)} for this command; they are stored as a secret",
+            remedy=f"set {' and '.join(bucket_clients.VARIABLES)} to store them as a secret, "
+            "or use a profile or role of AWS",
         )
-    _try(control, url, buckets.Bucket(url, credentials))
+    _try(control, url, bucket)
+    if not credentials:
+        return None
     return secret_values.encrypt(control, "cluster", "value-store", credentials)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import logging
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -57,8 +58,16 @@ def store_payloads(
             url = _reachable_store(control)
             with transfers.renewing(control, lambda: [file.stem for file in files]):
                 for file in files:
-                    transfers.put(control, url, network, file)
+                    _put(control, url, network, file)
     return written
+
+
+def _put(control: Control, url: str, network: str, file: Path) -> None:
+    try:
+        transfers.put(control, url, network, file)
+    except Misconfigured as error:  # the credentials of this machine are for something else
+        logging.getLogger("flowctl").warning("%s; the value is stored in the database", error)
+        transfers.put(control, DATABASE, network, file)
 
 
 def _stores_plain_values(control: Control) -> bool:

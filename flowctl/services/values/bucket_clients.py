@@ -1,0 +1,107 @@
+"""Clients of S3, with stored credentials or with those that the tools of AWS find on this host."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from typing import Any
+
+from flowctl.errors import Misconfigured
+
+VARIABLES = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+_TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN")
+_DEFAULT_REGION = "us-east-1"
+_SETTINGS = {
+    "connect_timeout": 5,
+    "defaults_mode": "legacy",
+    "max_pool_connections": 32,
+    # Many compatible servers refuse the newer checksums.
+    "request_checksum_calculation": "when_required",
+    "response_checksum_validation": "when_required",
+}
+
+
+def lasting_credentials() -> str:
+    """Return `KEY_ID:SECRET` from the variables of this process; empty if it has none, or temporary ones."""
+    found = [os.environ.get(name, "").strip() for name in VARIABLES]
+    is_temporary = any(map(os.environ.get, _TOKENS))
+    return ":".join(found) if all(found) and not is_temporary else ""
+
+
+def open_client(url: str, options: Mapping[str, str], credentials: str) -> Any:
+    """Return a client for `KEY_ID:SECRET`, or else for the credentials of this host; None if it has none.
+
+    Raises:
+        Misconfigured: boto3 is missing, or the settings of AWS on this host are invalid.
+    """
+    with _settings_errors(url):
+        session = _session(credentials)
+        if (found := session.get_credentials()) is None:
+            return None
+        found.get_frozen_credentials()  # logs in to SSO, or assumes a role
+        return _client(session, options)
+
+
+def configured_options(url: str, options: Mapping[str, str]) -> dict[str, str]:
+    """Return the endpoint and the region that the variables or the profile of this host add to a URL.
+
+    Raises:
+        Misconfigured: as for `open_client`.
+    """
+    if "endpoint" in options:
+        return {}
+    with _settings_errors(url):
+        session = _session("unused:unused")  # no request is made
+        with closing(_client(session, options)) as client:
+            endpoint = client.meta.endpoint_url
+        with closing(_client(session, options, ignore_configured_endpoint_urls=True)) as client:
+            found = {} if endpoint == client.meta.endpoint_url else {"endpoint": endpoint}
+        region = os.environ.get("AWS_REGION") or session.region_name
+    if region and "region" not in options:
+        found["region"] = region
+    return found
+
+
+def _session(credentials: str) -> Any:
+    import boto3
+
+    return boto3.Session(*credentials.split(":", 1)) if credentials else boto3.Session()
+
+
+def _client(session: Any, options: Mapping[str, str], **settings: bool) -> Any:
+    from botocore.config import Config
+
+    return session.client(
+        "s3",
+        endpoint_url=options.get("endpoint"),
+        region_name=options.get("region", _DEFAULT_REGION),
+        config=Config(retries={"mode": "standard"}, **_SETTINGS, **settings),
+    )
+
+
+@contextmanager
+def _settings_errors(url: str) -> Iterator[None]:
+    try:
+        from botocore.exceptions import BotoCoreError, ClientError
+    except ImportError as error:
+        raise _without_boto3(url) from error
+    try:
+        yield
+    except ImportError as error:
+        raise _without_boto3(url) from error
+    # The last three come from invalid endpoints, expired tokens and `credential_process`.
+    except (BotoCoreError, ClientError, ValueError, RuntimeError, OSError) as error:
+        names = sorted(name for name in os.environ if name.startswith("AWS_"))
+        places = ", ".join([*names, "the files in ~/.aws"])
+        raise Misconfigured(
+            f"the value store {url} cannot be used with the AWS settings of this host: {error}",
+            remedy=f"check {places}",
+        ) from error
+
+
+def _without_boto3(url: str) -> Misconfigured:
+    return Misconfigured(
+        f"the value store {url} needs boto3 on this host",
+        remedy="pip install 'flowctl-cluster[s3]', where flowctl is installed",
+    )
