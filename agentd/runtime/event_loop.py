@@ -92,13 +92,15 @@ class EventLoop:
         def stop() -> None:
             nonlocal is_readable
             is_readable = True
+            self.loop.remove_reader(
+                wire.fileno()
+            )  # uvloop would keep a second stop for the next call
             self.loop.stop()
 
         self.loop.add_reader(wire.fileno(), stop)
         os.set_blocking(wire.fileno(), True)  # uvloop changes it
         while not is_readable:  # the code may stop the loop, too
             self._run_until_stopped()
-        self.loop.remove_reader(wire.fileno())
 
     def _catch_up(self) -> None:
         """Handle what happened while the loop did not run; else a call would take a closed connection."""
