@@ -71,8 +71,9 @@ PART := slow oldest
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
 	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
 
+OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)
 .oldest-tests: $(VENV)-lowest/.installed
-	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit
+	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit $(OLDEST_COCKPIT)
 
 .slow-tests:
 	@sh .ci/servers slow || true

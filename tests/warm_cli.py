@@ -272,7 +272,8 @@ def serve(name: str) -> None:
             with suppress(ModuleNotFoundError):  # the benchmark lacks optional packages
                 import_module(module.name)
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
-        import_module(lazy)
+        with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
+            import_module(lazy)
     _build_commands()
     _read_all_tables()
     server = Server(name)

@@ -18,6 +18,7 @@ from flowctl.cli.frame.lazy import LazyGroup
 from flowctl.cli.frame.report import report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
+from flowctl.cli.frame.typer_internals import CommandLineError
 from flowctl.errors import FlowError
 
 
@@ -165,7 +166,7 @@ def _report_error(error: Exception, words: list[str]) -> int:
             code = report_error(FlowError(f"cannot write to stdout: {error.strerror}"), words)
         case FlowError():
             code = report_error(error, words)
-        case typer.TyperException():
+        case CommandLineError():
             code = report_usage(error, words)
         case _:
             code = report_crash(error, words)

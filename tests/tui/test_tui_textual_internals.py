@@ -30,7 +30,6 @@ Function = Callable[..., object]
         (Compositor, "render_partial_update", ""),
         (Compositor, "render_strips", "size"),
         (Screen, "_refresh_layout", "size scroll"),
-        (XTermParser, "_sequence_to_key_events", "sequence alt"),
         (Server, "_make_app", ""),
         (Server, "_process_messages", "websocket app_service"),
         (AppService, "_build_environment", "width height"),
@@ -58,6 +57,11 @@ def test_method_has_its_parameters(owner: type, method: str, parameters: str) ->
 def test_library_uses_what_the_cockpit_replaces(user: Function, use: str) -> None:
     """Otherwise the replacement would have no effect, without any error."""
     assert use in inspect.getsource(user)
+
+
+def test_parser_of_keys_has_its_parameters() -> None:
+    found = list(inspect.signature(XTermParser._sequence_to_key_events).parameters)
+    assert found in (["self", "sequence"], ["self", "sequence", "alt"])  # older releases lack `alt`
 
 
 def test_cache_of_styles_can_be_cleared() -> None:

@@ -12,6 +12,7 @@ from types import ModuleType
 import pytest
 
 from agentd import __main__ as agentd
+from agentd.execution.launch import clean_environment
 from agentd.supervisor import worker_processes
 from flowctl.errors import Misconfigured
 from flowctl.process.daemon_options import read_timeouts
@@ -46,6 +47,13 @@ def test_workers_get_their_timeouts_but_no_addresses() -> None:
     given = timeouts | {"FLOWCTL_STATE": "postgresql://db/flowctl"}
     inherited = worker_processes._inherited_environment(given)
     assert {name: text for name, text in inherited.items() if name != "PYTHONPATH"} == timeouts
+
+
+def test_workers_get_the_settings_of_aws_and_their_executors_do_not() -> None:
+    given = {"AWS_PROFILE": "shop", "AWS_SESSION_TOKEN": "temporary"}
+    inherited = worker_processes._inherited_environment(given)
+    assert given.items() <= inherited.items()
+    assert clean_environment(inherited) == {}
 
 
 @pytest.fixture

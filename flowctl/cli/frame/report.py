@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import traceback
 from collections.abc import Sequence
 from typing import Any
 
-from typer import TyperException
-
 from flowctl import exit_codes
 from flowctl.cli.frame.flags import requests_json
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.cli.frame.typer_internals import failed_command
+from flowctl.cli.frame.typer_internals import error_message, failed_command
 from flowctl.config.paths import find_paths
 from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
@@ -43,11 +42,11 @@ def _listing_of(error: FlowError) -> str:
     return ""
 
 
-def report_usage(error: TyperException, words: Sequence[str]) -> int:
+def report_usage(error: Exception, words: Sequence[str]) -> int:
     """Print an error in the command line; return the exit code."""
     path = failed_command(error) or "flowctl"
-    message, remedy = error.format_message().rstrip("."), f"{path} --help"
-    message = message.replace("is not a valid int range", "is not a number")
+    message, remedy = error_message(error).rstrip("."), f"{path} --help"
+    message = re.sub("is not a valid int(eger)? range", "is not a number", message)
     if message.startswith("Missing argument 'KIND"):
         message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
     _print_error("Usage", exit_codes.USAGE, message, remedy, words, {}, [])

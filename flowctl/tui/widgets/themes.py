@@ -65,7 +65,7 @@ class ColorTheme:
 
     def theme(self) -> Theme:
         """Return it as a theme of Textual."""
-        return Theme(
+        theme = Theme(
             name=f"flowctl-{self.name}",
             primary="ansi_blue",
             background=self.background,
@@ -74,12 +74,13 @@ class ColorTheme:
             boost=self.background,
             foreground=self.foreground,
             dark=self.dark,
-            ansi=True,
             variables={
                 "ansi-background": "ansi_black" if self.dark else "ansi_white",
                 "ansi-foreground": "ansi_white" if self.dark else "ansi_black",
             },
         )
+        theme.ansi = True  # an argument only since Textual 8.2.5
+        return theme
 
 
 def _reverse(ground: Style, own: Style) -> Style:

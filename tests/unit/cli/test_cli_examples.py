@@ -13,6 +13,7 @@ import typer
 from flowctl.cli.app import COMMANDS, app
 from flowctl.cli.frame.flags import hoist
 from flowctl.cli.frame.lazy import load
+from flowctl.cli.frame.typer_internals import CommandLineError
 
 
 def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:
@@ -41,7 +42,8 @@ def parse_line(line: str) -> Any:
         context = command.make_context(name, rest, parent=context)
         if not hasattr(command, "commands"):
             return command
-        rest = [*context._protected_args, *context.args]
+        first = vars(context).get("_protected_args") or context.protected_args  # in click 8.1
+        rest = [*first, *context.args]
         name, command, rest = command.resolve_command(context, rest)
 
 
@@ -66,5 +68,5 @@ def test_the_help_of_a_command_ends_with_valid_examples(path: str) -> None:
 
 def test_an_example_with_an_unknown_option_or_argument_is_refused() -> None:
     for line in ("flowctl scale price=4 --speed 3", "flowctl undo 1 2", "flowctl queue look x"):
-        with pytest.raises(typer.TyperException):
+        with pytest.raises(CommandLineError):
             parse_line(line)

@@ -5,14 +5,19 @@ from typing import Annotated
 import pytest
 import typer
 
-from flowctl.cli.frame.typer_internals import completion_script, failed_command, type_label
+from flowctl.cli.frame.typer_internals import (
+    CommandLineError,
+    completion_script,
+    failed_command,
+    type_label,
+)
 
-app = typer.Typer(add_completion=False)
+app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
 
 @app.command()
 def scale(
-    names: Annotated[list[str], typer.Argument(metavar="NAME...")],
+    names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Processors.")],
     count: int = 1,
     note: str = "",
 ) -> tuple[list[str], int, str]:
@@ -23,10 +28,10 @@ COMMAND = typer.main.get_command(app)
 
 
 def test_usage_error_names_its_command() -> None:
-    with pytest.raises(typer.TyperException) as caught:
+    with pytest.raises(CommandLineError) as caught:
         COMMAND.make_context("scale", ["a", "--unknown"])
     assert failed_command(caught.value) == "scale"
-    assert failed_command(typer.TyperException("without a command")) == ""
+    assert failed_command(CommandLineError("without a command")) == ""
 
 
 @pytest.mark.parametrize(
@@ -57,3 +62,9 @@ def test_conversion_is_replaced_in_releases_that_use_pydantic() -> None:
     release = tuple(int(part) for part in typer.__version__.split(".")[:2])
     modules = {parameter.process_value.__module__ for parameter in COMMAND.params}
     assert (modules == {type_label.__module__}) == (release >= (0, 29))
+
+
+def test_help_describes_arguments_and_defaults() -> None:
+    ctx = typer.Context(COMMAND)
+    names, count, _ = (parameter.get_help_record(ctx)[1] for parameter in COMMAND.params)
+    assert (names, count) == ("Processors.  [required]", "[default: 1]")
