@@ -92,9 +92,8 @@ class EventLoop:
         def stop() -> None:
             nonlocal is_readable
             is_readable = True
-            self.loop.remove_reader(
-                wire.fileno()
-            )  # uvloop would keep a second stop for the next call
+            # At once: uvloop would keep a second stop for the next call.
+            self.loop.remove_reader(wire.fileno())
             self.loop.stop()
 
         self.loop.add_reader(wire.fileno(), stop)
