@@ -117,6 +117,7 @@ class _InterruptedRuntime(local.LocalRuntime):
         trial.operations += 1
         trial.has_forgotten_records = self._operations.has_forgotten_records
         trial.has_forgotten_failures = self._operations.has_forgotten_failures
+        trial.released_retries = self._operations.released_retries
         return True
 
     @contextmanager

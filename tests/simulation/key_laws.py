@@ -93,7 +93,9 @@ class KeyLaws:
             own = [attempt for attempt in attempts if attempt.call == call]
             if len(own) > most or (len(own) < most and not own[-1].succeeded):
                 yield Violation("number of attempts", f"{node.name}: {len(own)} of {most}")
-            if any(b.start - a.end < self._seconds["backoff"] * 0.99 for a, b in pairwise(own)):
+            pauses = [b.start - a.end for a, b in pairwise(own)]
+            is_early = any(pause < self._seconds["backoff"] * 0.99 for pause in pauses)
+            if is_early and call not in self._trial.released_retries:
                 yield Violation("retry before its backoff", node.name)
         if "tags" in node.keys and not self._trial.has_forgotten_records:
             yield from self._tags(node, attempts)

@@ -57,6 +57,8 @@ class Operations:
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
         """Whether a failure has neither a record nor a dead letter any more, so that it cannot be retried."""
+        self.released_retries: set[str] = set()
+        """The held retries that were purged: they return in their order, and so without their backoff."""
 
     def _user(self) -> Control:
         """Return the `Control` of a new command."""
@@ -159,7 +161,9 @@ class Operations:
         """Purge a queue, and undo that."""
         control = self._user()
         if names := [name for name in self._filled_queues(control) if self._waits_for_undo(name)]:
-            queues.purge(control, self._random.choice(names))
+            name = self._random.choice(names)
+            self._note_retries(name)
+            queues.purge(control, name)
             self._undo()
 
     def purge_processor(self) -> None:
@@ -173,7 +177,13 @@ class Operations:
             item.gathers for name in names for item in queues.all_messages(control, name)
         )
         if not (has_used_values or has_tickets) and all(map(self._waits_for_undo, names)):
+            self._note_retries()
             self._delete("processor", f"{HOME}/{self._processor()}", purge=True)
+
+    def _note_retries(self, queue: str = "") -> None:
+        query = HeldQuery(queue=queue, reason=HoldReason.RETRY)
+        held = self._stage.control.store.traffic.held.calls(query)
+        self.released_retries |= {call.message.id for call in held}
 
     def _waits_for_undo(self, queue: str) -> bool:
         """Return whether nothing follows from a purge, which is a failure, before its undo retries it.

@@ -69,6 +69,7 @@ class Trial:
         self.operations = 0
         self.has_forgotten_records = False
         self.has_forgotten_failures = False
+        self.released_retries: set[str] = set()
         self._control = control
 
     def _address(self, name: str) -> str:
