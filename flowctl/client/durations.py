@@ -12,7 +12,7 @@ from flowctl.portable.sending import Request
 
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
-_INSTANT = 1e-6
+INSTANT = 1e-6
 
 
 @overload
@@ -34,7 +34,7 @@ def timeout_seconds(timeout: Duration | None) -> float | None:
         seconds = to_seconds(timeout, "timeout")
     except ValueError as error:
         raise InvalidInput(str(error)) from error
-    return max(seconds, _INSTANT) if isinstance(timeout, datetime) else seconds
+    return max(seconds, INSTANT) if isinstance(timeout, datetime) else seconds
 
 
 def options_of(request: Request) -> SendOptions:

@@ -3,26 +3,41 @@
 from __future__ import annotations
 
 import asyncio
-import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, Literal, NamedTuple, Self
 
-from flowctl.client.durations import Duration, timeout_seconds
+from flowctl.client.durations import INSTANT, Duration, timeout_seconds
 from flowctl.client.handles import Approval, Handle, approvals_of
+from flowctl.client.keywords import OMITTED, Invocation, divide
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.networks import sockets
+
+
+class _Prepared(NamedTuple):
+    record: Record
+    payloads: list[Payload]
+    options: SendOptions
+    timeout: float | None
+
+
+class _Sent(NamedTuple):
+    handle: Handle
+    timeout: float | None
+    time_left: float | None
+    """The part of the timeout that the send has not used."""
 
 
 class Socket(PatternPart):
@@ -31,9 +46,35 @@ class Socket(PatternPart):
     def __init__(self, session: ClientSession, name: str) -> None:
         self._session = session
         self._name = name
+        self._chosen: dict[str, Any] = {}
+        """The `key`, `delay` and `timeout` that `options` got."""
 
     def __repr__(self) -> str:
         return f"Socket({self._name!r})"
+
+    def options(
+        self,
+        *,
+        priority: Literal["high", "normal", "low"] | None = None,
+        expires: Duration | None = None,
+        tags: Mapping[str, object] | None = None,
+        key: str | None = OMITTED,
+        delay: Duration | None = OMITTED,
+        timeout: Duration | None = OMITTED,
+    ) -> Self:
+        """Return a copy with options for its calls and sends; see also `PatternPart.options`.
+
+        If `key`, `delay` or `timeout` is given here, even as None, all keywords of a call or send
+        are arguments of the function: `flow.files.read.options(timeout=30)(bucket="b", key="a.txt")`.
+
+        Raises:
+            InvalidInput: a tag is invalid, or they are too many.
+        """
+        other = super().options(priority=priority, expires=expires, tags=tags)
+        given = {"key": key, "delay": delay, "timeout": timeout}
+        chosen = {name: value for name, value in given.items() if value is not OMITTED}
+        other._chosen = {**self._chosen, **chosen}  # noqa: SLF001
+        return other
 
     def s(self, *args: object, **named: object) -> Pattern:
         """Return this socket as a step of a pattern, with fixed arguments.
@@ -50,20 +91,21 @@ class Socket(PatternPart):
             InvalidInput: a value cannot be converted to JSON.
         """
         self._refuse_options()
+        self._refuse_chosen("a step", "give them to the call of the whole pattern")
         return bind_socket(self._session, self._name, args, named)
 
     def __call__(
         self,
-        value: object = None,
+        value: object = OMITTED,
         /,
         *,
-        timeout: Duration | None = None,
-        key: str = "",
+        timeout: Duration | None = OMITTED,
+        key: str = OMITTED,
         **named: object,
     ) -> Any:
         """Call the function, wait, and return its result.
 
-        Arguments of the function that are named `timeout` or `key` are given with `s`.
+        `timeout` and `key` are options, unless the function requires such an argument; see `options`.
 
         Raises:
             CallFailed: the function raised; `traceback` is that of the function.
@@ -72,17 +114,18 @@ class Socket(PatternPart):
             NotFound: the socket does not exist.
             InvalidInput: the value cannot be converted to JSON.
         """
-        timeout = timeout_seconds(timeout)
-        with within(timeout):
-            return self._send_awaited(value, named, key, timeout, may_block=True).result(timeout)
+        given = self._invocation(value, named, timeout=timeout, key=key)
+        sent = self._send_awaited(given, may_block=True)
+        with within(sent.time_left):
+            return sent.handle.result(sent.timeout)
 
     async def acall(
         self,
-        value: object = None,
+        value: object = OMITTED,
         /,
         *,
-        timeout: Duration | None = None,
-        key: str = "",
+        timeout: Duration | None = OMITTED,
+        key: str = OMITTED,
         **named: object,
     ) -> Any:
         """Return the same as a plain call, without blocking the event loop.
@@ -91,87 +134,119 @@ class Socket(PatternPart):
             CallFailed: the function raised.
             TimedOut: it did not end in time. It continues.
         """
-        timeout = timeout_seconds(timeout)
-        with within(timeout):
-            handle = await asyncio.to_thread(self._send_awaited, value, named, key, timeout)
-            return await handle.aresult(timeout)
+        given = self._invocation(value, named, timeout=timeout, key=key)
+        sent = await asyncio.to_thread(self._send_awaited, given)
+        with within(sent.time_left):
+            return await sent.handle.aresult(sent.timeout)
 
     def stream(
         self,
-        value: object = None,
+        value: object = OMITTED,
         /,
         *,
-        timeout: Duration | None = None,
-        key: str = "",
+        timeout: Duration | None = OMITTED,
+        key: str = OMITTED,
         **named: object,
     ) -> Iterator[Any]:
         """Call a socket with `stream: true`, and return an iterator of its values; see `Handle.stream`."""
-        timeout = timeout_seconds(timeout)
-        with within(timeout):
-            return self._send_awaited(value, named, key, timeout, is_stream=True).stream(timeout)
+        given = self._invocation(value, named, timeout=timeout, key=key)
+        sent = self._send_awaited(given, is_stream=True)
+        with within(sent.time_left):
+            return sent.handle.stream(sent.timeout)
 
     async def astream(
         self,
-        value: object = None,
+        value: object = OMITTED,
         /,
         *,
-        timeout: Duration | None = None,
-        key: str = "",
+        timeout: Duration | None = OMITTED,
+        key: str = OMITTED,
         **named: object,
     ) -> AsyncIterator[Any]:
         """Yield the same as `stream`, without blocking the event loop; the first iteration sends the call."""
-        timeout = timeout_seconds(timeout)
-        with within(timeout):
-            handle = await asyncio.to_thread(
-                self._send_awaited, value, named, key, timeout, is_stream=True
-            )
-        async for item in handle.astream(timeout):
+        given = self._invocation(value, named, timeout=timeout, key=key)
+        sent = await asyncio.to_thread(self._send_awaited, given, is_stream=True)
+        async for item in sent.handle.astream(sent.timeout):
             yield item
 
+    def _invocation(self, value: object, named: dict[str, object], **shared: object) -> Invocation:
+        given = {name: item for name, item in shared.items() if item is not OMITTED}
+        if self._chosen:
+            return Invocation(value, {**named, **given}, {})
+        return Invocation(value, named, given)
+
+    def _prepare(self, given: Invocation, *, is_awaited: bool = False) -> _Prepared:
+        timeout = None
+        with suppress(InvalidInput):  # it may be an argument; an option is checked below
+            timeout = timeout_seconds(given.shared.get("timeout", self._chosen.get("timeout")))
+        with within(timeout):
+            record = self._find(is_awaited=is_awaited)
+            payloads, options = divide(self._session.control, record, given)
+        options = {**self._chosen, **options}
+        return _Prepared(
+            record,
+            payloads,
+            self._options(options.get("key") or "", options.get("delay") or 0.0),
+            timeout_seconds(options.get("timeout")),
+        )
+
     def _send_awaited(
-        self,
-        value: object,
-        named: dict[str, object],
-        key: str,
-        timeout: float | None,
-        *,
-        may_block: bool = False,
-        is_stream: bool = False,
-    ) -> Handle:
-        record, requester = self._find(is_awaited=True), self._session.requester
-        _warn_of_options(record, {"key": bool(key), "timeout": timeout is not None}, stacklevel=4)
+        self, given: Invocation, *, may_block: bool = False, is_stream: bool = False
+    ) -> _Sent:
+        clock = self._session.control.clock
+        began = clock.monotonic()
+        record, payloads, options, timeout = self._prepare(given, is_awaited=True)
         if is_stream and not streams.is_stream(record):
             raise streams.no_stream(record)
-        will_wait = may_block or requester.is_idle
-        pending = requester.send(
-            record, _payloads(value, named), self._options(key), will_wait=will_wait
-        )
-        return Handle(self._session, pending, record)
+        with within(timeout):
+            if options.delay:
+                handle = self._send(record, payloads, options)
+            else:
+                requester = self._session.requester
+                will_wait = may_block or requester.is_idle
+                pending = requester.send(record, payloads, options, will_wait=will_wait)
+                handle = Handle(self._session, pending, record)
+        time_left = timeout and max(timeout - (clock.monotonic() - began), INSTANT)
+        return _Sent(handle, timeout, time_left)
+
+    def _send(self, record: Record, payloads: list[Payload], options: SendOptions) -> Handle:
+        ids = calls.send(self._session.control, record, payloads, options)
+        return Handle(self._session, to_pending_call(record, ids), record)
 
     def send(
-        self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
+        self,
+        value: object = OMITTED,
+        /,
+        *,
+        key: str = OMITTED,
+        delay: Duration = OMITTED,
+        **named: object,
     ) -> Handle:
         """Send a value without waiting for the result. The call is durable when this returns.
 
         Sends with the same `key` run once. `delay` holds the call back: seconds, a `timedelta`, or the
         `datetime` of its start. Keyword arguments that are all that the function needs make one call. Otherwise each
-        waits for the missing ones in the join of the socket. Arguments of the function that are named
-        `key` or `delay` are given with `s`.
+        waits for the missing ones in the join of the socket, with a warning if no plug fills them.
+        `key` and `delay` are options, unless the function requires such an argument; see `options`.
 
         Raises:
             NotFound: the socket does not exist.
-            InvalidInput: the value cannot be converted to JSON, or positional and keyword arguments are mixed.
+            InvalidInput: the value cannot be converted to JSON.
             PublishFailed: the queue is full.
         """
-        record = self._find()
-        _warn_of_options(record, {"key": bool(key), "delay": bool(delay)}, stacklevel=3)
-        payloads = _payloads(value, named)
-        options = self._options(key, delay)
-        ids = calls.send(self._session.control, record, payloads, options)
-        return Handle(self._session, to_pending_call(record, ids), record)
+        given = self._invocation(value, named, key=key, delay=delay)
+        record, payloads, options, timeout = self._prepare(given)
+        with within(timeout):
+            return self._send(record, payloads, options)
 
     async def asend(
-        self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
+        self,
+        value: object = OMITTED,
+        /,
+        *,
+        key: str = OMITTED,
+        delay: Duration = OMITTED,
+        **named: object,
     ) -> Handle:
         """Return the same as `send`, without blocking the event loop."""
         return await asyncio.to_thread(self.send, value, key=key, delay=delay, **named)
@@ -188,7 +263,8 @@ class Socket(PatternPart):
         if not payloads:
             return []
         record = self._find()
-        options = self._options(key, delay)
+        key = key or self._chosen.get("key") or ""
+        options = self._options(key, delay or self._chosen.get("delay") or 0.0)
         ids = calls.send(self._session.control, record, payloads, options)
         return [
             Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
@@ -213,6 +289,8 @@ class Socket(PatternPart):
         return backfills.request(self._session.control, address, str(start), str(end)).due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
+        self._refuse_chosen("a map", "give the timeout to map(), or use send_many()")
+
         def submit(some: Sequence[object]) -> list[Handle]:
             record = self._find()
             pending_calls = self._session.requester.send_each(
@@ -226,25 +304,10 @@ class Socket(PatternPart):
     def _find(self, *, is_awaited: bool = False) -> Record:
         return self._session.socket(self._name, is_awaited=is_awaited)
 
-
-def _warn_of_options(record: Record, options: Mapping[str, bool], *, stacklevel: int) -> None:
-    """Warn about options of the client that are given, and have the name of a parameter of the function."""
-    for argument in record.task.arguments if record.task else ():
-        if options.get(argument.name) and not argument.kind.startswith("VAR_"):
-            warnings.warn(
-                f"{record.name} does not receive {argument.name}=: it is an option of the flowctl client."
-                f" To pass it to the function, call {record.name}.s({argument.name}=...)(input),"
-                " or rename the parameter",
-                stacklevel=stacklevel,
-            )
-
-
-def _payloads(value: object, named: dict[str, object]) -> list[Payload]:
-    if not named:
-        return [payload(value)]
-    if value is not None:
-        raise InvalidInput("give positional or keyword arguments, not both")
-    return [payload(item, argument=name) for name, item in named.items()]
+    def _refuse_chosen(self, use: str, remedy: str) -> None:
+        if names := [name for name, value in self._chosen.items() if value is not None]:
+            message = f"{use} of {self._name} cannot have the option {names[0]}"
+            raise InvalidInput(message, remedy=remedy)
 
 
 class Processor:

@@ -380,6 +380,8 @@ def test_client_warns_if_its_options_collide_with_function_parameters(
         with pytest.warns(UserWarning, match="does not receive delay=") as more:
             flow.price.read.send("one", delay=0.01).result(TIMEOUT)
         assert {warning.filename for warning in (*caught, *more)} == {__file__}
+        read = flow.price.read.options(timeout=TIMEOUT, delay=0.01)
+        assert read("three", key="a.txt", delay=-1) == "three/a.txt"
         assert flow.price.read.s(key="a.txt")("two", timeout=TIMEOUT) == "two/a.txt"
 
 

@@ -123,12 +123,15 @@ def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) ->
 
 
 def test_keyword_arguments_form_one_call_and_are_not_joined_with_others(shop: Flow) -> None:
-    shop.store.add.send(left="of somebody else")
+    with pytest.warns(UserWarning, match="lacks right, which no plug fills"):
+        shop.store.add.send(left="of somebody else")
     assert shop.store.add(scale=3, left=1, right=2, timeout=TIMEOUT) == [1, 2, 3]
     assert shop.store.add(right=2, left=1, timeout=TIMEOUT) == [1, 2]
-    with pytest.raises(CallFailed, match='no argument "lef"'):
+    with pytest.raises(CallFailed, match='no argument "lef"'), pytest.warns(match="lacks left"):
         shop.store.add(lef=1, right=2, timeout=TIMEOUT)
-    assert shop.store.add(right="mine", timeout=TIMEOUT) == ["of somebody else", "mine"]
+    assert shop.store.add(1, right=2, timeout=TIMEOUT) == [1, 2]
+    with pytest.warns(UserWarning, match="lacks left"):
+        assert shop.store.add(right="mine", timeout=TIMEOUT) == ["of somebody else", "mine"]
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,7 @@ processors:
       take: {tags: {order: order.id}}
       fail: fail
       again: {task: fail, retry: {max: 1, backoff: 1m}}
-      pair: pair
+      pair: {join: zip}
       slow: {task: run_while, limit: {concurrency: 1}}
       turn: {task: run_while, limit: {concurrency: 1}, tags: {path: path}}
       small: {task: take, queue: {max_length: 1001}}

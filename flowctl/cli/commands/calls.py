@@ -36,7 +36,7 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.calls.call_tables import body_value
-from flowctl.services.calls import balancing, calls, canvases, queued, streams
+from flowctl.services.calls import balancing, calls, canvases, parameters, queued, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
@@ -150,6 +150,7 @@ def _call_socket(
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(control, options, range(len(payloads)))
+        _warn_if_incomplete(session, control, chosen, payloads)
         if is_async:
             calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
@@ -165,6 +166,14 @@ def _call_socket(
         answer = _await(session, control, pending, limit)
         with timing.show_times(control, times):
             _print_answer(session, control, answer)
+
+
+def _warn_if_incomplete(
+    session: Session, control: Control, socket: Socket, payloads: list[Payload]
+) -> None:
+    given = [payload.argument for payload in payloads if payload.argument]
+    if warning := parameters.incomplete_call_warning(control, socket, given):
+        print_message(session.flags, f"warning: {warning}")
 
 
 def _call_canvas(
@@ -326,6 +335,9 @@ def send(
         options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
         options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)
+        if arg:
+            target = piping.target_of(control, socket)
+            _warn_if_incomplete(session, control, target.sockets[0], payloads)
         if is_streamed:
             send_lines(sender, data, form)
         else:
