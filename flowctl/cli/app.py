@@ -15,7 +15,7 @@ from flowctl.cli.command_list import COMMANDS, DAILY
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist
 from flowctl.cli.frame.interrupts import reliable_interrupts
 from flowctl.cli.frame.lazy import LazyGroup
-from flowctl.cli.frame.report import report_crash, report_error, report_usage
+from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
 from flowctl.errors import FlowError
@@ -163,6 +163,8 @@ def _report_error(error: Exception, words: list[str]) -> int:
             code = exit_codes.CLOSED_PIPE
         case OSError() if is_unwritable(error):
             code = report_error(FlowError(f"cannot write to stdout: {error.strerror}"), words)
+        case MemoryError():
+            code = report_error(out_of_memory(words), words)
         case FlowError():
             code = report_error(error, words)
         case typer.TyperException():

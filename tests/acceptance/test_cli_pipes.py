@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from flowctl import exit_codes
 from tests.command import ROOT, TIMEOUT, Answer, Command
 
 RECIPE = (
@@ -70,3 +71,16 @@ def test_a_dump_is_loaded_through_a_pipe(shop: Command, tmp_path: Path) -> None:
         shop, f"flowctl db dump | head -c 900 | FLOWCTL_HOME={tmp_path}/new flowctl db load"
     )
     assert (cut.code, "nothing was loaded" in cut.err, "Traceback" in cut.err) == (2, True, False)
+
+
+def test_an_input_above_the_memory_is_refused_with_its_size(shop: Command, tmp_path: Path) -> None:
+    with (large := tmp_path / "large").open("wb") as file:
+        file.truncate(4 << 30)
+    answer = in_shell(shop, f"ulimit -v 2000000; flowctl send a.go - --bytes < {large}")
+    assert answer.code == exit_codes.BAD_INPUT
+    assert "the input of 4 GiB does not fit into the memory" in answer.err
+
+
+def test_a_send_that_lacks_an_argument_warns(shop: Command) -> None:
+    answer = shop("send", "a.go", "--arg", "y=1")
+    assert (answer.code, "warning: this call of a.go lacks x" in answer.err) == (0, True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import stat
 import traceback
 from collections.abc import Sequence
 from typing import Any
@@ -15,7 +16,7 @@ from flowctl.cli.frame.flags import requests_json
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import failed_command
 from flowctl.config.paths import find_paths
-from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError
+from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError, TooLarge
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
 
@@ -52,6 +53,20 @@ def report_usage(error: TyperException, words: Sequence[str]) -> int:
         message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
     _print_error("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
     return exit_codes.USAGE
+
+
+def out_of_memory(words: Sequence[str]) -> FlowError:
+    """Return the error of a command that has run out of memory, with the size of a file on stdin."""
+    from flowctl.text.formatting import size
+
+    if not any(word == "-" or word.endswith("=-") for word in words):
+        return TooLarge("the command ran out of memory", remedy="give it more, or less to do")
+    status = os.fstat(0)
+    length = f" of {size(status.st_size)}" if stat.S_ISREG(status.st_mode) else ""
+    return TooLarge(
+        f"the input{length} does not fit into the memory of this process",
+        remedy="send its path or URL, its lines with --each, or from Python a FileCopy, which is streamed",
+    )
 
 
 def report_crash(error: Exception, words: Sequence[str]) -> int:
