@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from flowctl.errors import CallFailed, FlowError, TimedOut
     from flowctl.portable.app import App, Context, Task
     from flowctl.portable.attempts import Fail, Retry
+    from flowctl.portable.file_copies import FileCopy
 
 __version__ = "0.6.0"
 __all__ = [
@@ -20,6 +21,7 @@ __all__ = [
     "CallFailed",
     "Context",
     "Fail",
+    "FileCopy",
     "Flow",
     "FlowError",
     "Handle",
@@ -40,6 +42,7 @@ _PLACES = {
     "CallFailed": "flowctl.errors",
     "Context": "flowctl.portable.app",
     "Fail": "flowctl.portable.attempts",
+    "FileCopy": "flowctl.portable.file_copies",
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.client",

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from flowctl.forking import Lock
+from flowctl.portable.unset_marks import without_marks
 
 T = TypeVar("T")
 MAX_DEPTH = 250
@@ -73,14 +74,14 @@ def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:
 
 
 def json_value(content: bytes) -> Any:
-    """Return the value of a JSON text from users or their functions.
+    """Return the value of a JSON text from users or their functions, without marks of unset fields.
 
     Raises:
         msgspec.DecodeError: the text is not JSON, or is nested more than `MAX_DEPTH` levels deep.
     """
     if depth(content) > MAX_DEPTH:
         raise msgspec.DecodeError(TOO_DEEP)
-    return decode(content, Any)
+    return decode(without_marks(content), Any)
 
 
 def convert(value: Any, kind: type[T]) -> T:

@@ -19,6 +19,7 @@ _REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.django",
 _PORTABLE = {
     **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
+    "FileCopy": "flowctl.portable.file_copies",
 }
 """The module of each public name that works here as it does everywhere."""
 _CLIENT = ("Flow", "Handle", "LocalFlow", "LocalRun", "Pattern", "Processor", "Socket", "Trace")

@@ -56,10 +56,15 @@ class BatchTask(TypedTask):
     """A batch function; its `arguments` and converters are those of one call."""
 
     def __init__(
-        self, function: Callable[..., Any], wait: Callable[[Any], Any], is_typed: bool
+        self,
+        function: Callable[..., Any],
+        wait: Callable[[Any], Any],
+        is_typed: bool,
+        *,
+        is_webhook: bool = False,
     ) -> None:
         self._is_typed = is_typed
-        super().__init__(function, wait)
+        super().__init__(function, wait, is_webhook=is_webhook)
         if not is_typed:
             self.arguments, self.result_schema = Task(self.function).arguments, ""
 
@@ -98,8 +103,8 @@ class BatchTask(TypedTask):
         member.offered = {name: MAKE[name](head) for name in self.offers if name != "output"}
         offered = {**member.offered, "output": None} if "output" in self.offers else member.offered
         try:
-            values = self._by_name(read_input(head, body), head)
-            member.args, kwargs = self._signature.load(values, **offered)
+            values = self._by_name(read_input(head, body, keeps_marks=True), head)
+            member.args, kwargs = self._load(values, offered)
         except Mismatch as error:
             raise Fault("schema" if self._is_typed else "malformed", str(error)) from None
         member.kwargs = {**self._signature.keyword_defaults, **kwargs}

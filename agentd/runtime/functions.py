@@ -58,6 +58,8 @@ class Python:
         self._is_typed = bool(setup.get("typed"))
         self._batches = setup.get("batches") or ()
         """The names of the functions that take lists."""
+        self._webhooks = setup.get("webhooks") or ()
+        """The names of the functions that ignore unknown fields."""
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
@@ -147,7 +149,7 @@ class Python:
 
     def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         task = self._tasks.get(name) or self._find(name)
-        value = read_input(call, body)
+        value = read_input(call, body, keeps_marks=task.keeps_marks)
         offered = {name: MAKE[name](call) for name in task.offers} if task.offers else {}
         return task.call(value, call, offered), offered
 
@@ -159,7 +161,11 @@ class Python:
             if self._wait(answer) if inspect.isawaitable(answer) else answer:
                 routes.append(name)
         if "parts" in call:
-            return Outcome(*write_value(read_input(call, body), self._limit, call), False, routes)
+            return Outcome(
+                *write_value(read_input(call, body, keeps_marks=True), self._limit, call),
+                False,
+                routes,
+            )
         return Outcome(call.get("content_type", JSON), body, False, routes)
 
     def stop(self) -> None:
@@ -230,14 +236,17 @@ class Python:
             where = f"module {module.__name__}" if owner is module else f"class {self._class}"
             raise Fault("task", _describe_missing(word, owner, where))
         is_typed = self._is_typed or type(function).__module__ == _APPS
+        is_webhook = name in self._webhooks
         if name in self._batches:
             from .batches import BatchTask
 
-            return self._tasks.setdefault(name, BatchTask(function, self._wait, is_typed))
+            batch = BatchTask(function, self._wait, is_typed, is_webhook=is_webhook)
+            return self._tasks.setdefault(name, batch)
         if is_typed:
             from .typed import TypedTask  # its imports take time
 
-            return self._tasks.setdefault(name, TypedTask(function, self._wait))
+            typed = TypedTask(function, self._wait, is_webhook=is_webhook)
+            return self._tasks.setdefault(name, typed)
         return self._tasks.setdefault(name, Task(function))
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
@@ -264,8 +273,10 @@ class Python:
         try:
             task = self._find(name)
         except Fault as fault:
-            if fault.kind != "override":
+            if fault.kind not in ("override", "annotation"):
                 raise
+            if fault.kind == "annotation":
+                sys.stderr.write(f"warning: all calls of this task will fail: {fault}\n")
             # Only the calls of this task fail, each with this reason.
             task = Task(getattr(owner, word, None) or (lambda: None))
         return {

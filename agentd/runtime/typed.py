@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from flowctl.portable import app
+from flowctl.portable.converters import unknown_fields
 from flowctl.portable.hooks import run_task
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.portable.signatures import Signature, arguments_of, by_position, schema_of
@@ -24,14 +25,21 @@ _BYTES, _RAW = ("bytes", "bytearray"), '{"type":"string","format":"binary"}'
 class TypedTask(Task):
     """A function of a processor with `typed: true`, or the task of an `App`, which has no reserved parameters."""
 
-    def __init__(self, function: Callable[..., Any], wait: Callable[[Any], Any]) -> None:
+    keeps_marks = True
+
+    def __init__(
+        self, function: Callable[..., Any], wait: Callable[[Any], Any], *, is_webhook: bool = False
+    ) -> None:
         declared = function if isinstance(function, app.Task) else None
         super().__init__(declared.function if declared else function)
         self.declared, self._wait = declared, wait
+        self._is_webhook = is_webhook
         try:
             self._signature = self._make_signature()
         except Mismatch as error:
-            raise Fault("task", f"{getattr(function, '__name__', function)}(): {error}") from None
+            raise Fault(
+                "annotation", f"{getattr(function, '__name__', function)}(): {error}"
+            ) from None
         self.offers = () if declared else self.offers
         parameters, converters = self._signature.parameters, self._signature.converters
         self.arguments = [
@@ -52,7 +60,7 @@ class TypedTask(Task):
         """Call the function with converted arguments; what it returns or yields becomes JSON values."""
         signature = self._signature
         try:
-            args, kwargs = signature.load(self._by_name(value, form), **offered)
+            args, kwargs = self._load(self._by_name(value, form), offered)
         except Mismatch as error:
             raise Fault("schema", str(error)) from None
         declared = self.declared
@@ -68,6 +76,14 @@ class TypedTask(Task):
             return self._generate_async(result)
         is_pending = inspect.isawaitable(result)
         return self._await(result) if is_pending else dump_result(signature.result, result)
+
+    def _load(
+        self, values: dict[str, Any], offered: dict[str, Any]
+    ) -> tuple[list[Any], dict[str, Any]]:
+        if not self._is_webhook:
+            return self._signature.load(values, **offered)
+        with unknown_fields.ignoring():
+            return self._signature.load(values, **offered)
 
     def _by_name(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:
         if form.get("named"):
@@ -121,4 +137,7 @@ def context_of(call: dict[str, Any]) -> app.Context:
 
 
 def _schema_text(converter: Converter) -> str:
-    return json.dumps(schema_of(converter), separators=(",", ":"))
+    try:
+        return json.dumps(schema_of(converter), separators=(",", ":"), allow_nan=False)
+    except Exception:  # the converter checks the values in any case
+        return "{}"

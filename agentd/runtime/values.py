@@ -70,12 +70,14 @@ def parse(text: str) -> Any:
     return value if end == len(text) else _strict.decode(text)
 
 
-def read_value(content_type: str, body: bytes, call: dict[str, Any]) -> Any:
+def read_value(
+    content_type: str, body: bytes, call: dict[str, Any], *, keeps_marks: bool = False
+) -> Any:
     """Return the value in a body: JSON, text as a string, anything else as bytes."""
     try:
         if content_type == JSON or _is_json(content_type):
             text = body.decode()  # first: `in` takes ten times as long for bytes
-            return _read_references(body, call) if '"$flowctl"' in text else parse(text)
+            return _read_marked(body, call, keeps_marks) if '"$flowctl' in text else parse(text)
         return body.decode() if content_type.startswith("text/") else body
     except RecursionError as error:
         raise Fault("malformed", "the input is nested too deeply") from error
@@ -84,7 +86,16 @@ def read_value(content_type: str, body: bytes, call: dict[str, Any]) -> Any:
         raise Fault("malformed", f"the input is not valid {kind}: {error}") from error
 
 
-def _read_references(body: bytes, call: dict[str, Any]) -> Any:
+def _read_marked(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
+    """Return a value with references or marks of unset fields."""
+    from flowctl.portable.unset_marks import without_marks
+
+    if MARK in body:
+        return _read_references(body, call, keeps_marks)
+    return parse((body if keeps_marks else without_marks(body)).decode())
+
+
+def _read_references(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
     """Return a value with references; `send_outcome` deletes the files that the function got."""
     from flowctl.portable.references import id_prefix
     from flowctl.portable.value_files import FETCHED, ValueReader
@@ -94,19 +105,20 @@ def _read_references(body: bytes, call: dict[str, Any]) -> Any:
         prefix = id_prefix(call["id"])
         call["reader"] = ValueReader(lambda name: f"{folder}/{name}{FETCHED}", folder, prefix)
     try:
-        return call["reader"].load(body)
+        return call["reader"].load(body, keeps_marks=keeps_marks)
     except (ValueError, LookupError, EOFError, OSError) as error:
         raise Fault("value", f"the input cannot be read: {error}") from error
 
 
-def read_input(call: dict[str, Any], body: bytes) -> Any:
+def read_input(call: dict[str, Any], body: bytes, *, keeps_marks: bool = False) -> Any:
     """Return the input of a call: a value, or the concatenated values of a join."""
     if "parts" not in call:
-        return read_value(call.get("content_type", JSON), body, call)
+        return read_value(call.get("content_type", JSON), body, call, keeps_marks=keeps_marks)
     values: dict[str, Any] = {}
     start = 0
     for name, content_type, size in call["parts"]:
-        values[name] = read_value(content_type, body[start : start + size], call)
+        part = body[start : start + size]
+        values[name] = read_value(content_type, part, call, keeps_marks=keeps_marks)
         start += size
     return values if call.get("named") else list(values.values())
 

@@ -26,7 +26,7 @@ from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.tags import selector
-from flowctl.model.calls.values import NULL
+from flowctl.model.calls.values import NULL, unmarked_value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
@@ -201,7 +201,8 @@ class CallHandlers:
         calls.refuse_failed(answer)
         headers, result = {"Flowctl-Call": answer.id}, answer.result or NULL
         if MARK not in result.body:
-            return Response(result.body, headers=headers, media_type=result.content_type)
+            body = unmarked_value(result).body
+            return Response(body, headers=headers, media_type=result.content_type)
         kind, chunks = await asyncio.to_thread(content, self._session.control, result)
         first = await asyncio.to_thread(next, chunks, b"")  # its errors still decide the status
         return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)

@@ -19,7 +19,7 @@ from flowctl.api.reading import scope_control
 from flowctl.client.session import ClientSession
 from flowctl.errors import CallFailed, FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
-from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.calls.values import JSON, NULL, Value, unmarked_value
 from flowctl.model.cluster.event_documents import EventDocument
 from flowctl.portable.references import MARK
 from flowctl.services.calls import calls
@@ -49,7 +49,7 @@ def start_of(request: Request) -> int:
 def _event(value: Value, id_: object, name: str = "") -> bytes:
     """Return a value as an event: JSON in one line, and other types in Base64."""
     if value.content_type == JSON:
-        data = value.body.replace(b"\n", b" ").replace(b"\r", b" ")
+        data = unmarked_value(value).body.replace(b"\n", b" ").replace(b"\r", b" ")
     else:
         data, name = b'"%s"' % b64encode(value.body), name or "bytes"
     head = f"event: {name}\n" * bool(name) + f"id: {id_}\n" * (id_ is not None)

@@ -71,6 +71,7 @@ class WebhookHandler:
         if isinstance(found, webhooks.Verification):
             return PlainTextResponse(found.text, headers=found.headers)
         inputs.refuse_violations(socket, [found.payload])
+        found.check(control, socket)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
             calls.send(control, socket, [found.payload], found.options, ids=found.ids)
         # Slack requires this status, and would show a body to its user.

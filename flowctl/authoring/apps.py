@@ -13,7 +13,7 @@ from flowctl.authoring.values import DecoratedFunction, Member, Values, import_p
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import SOURCELESS
 from flowctl.portable.app import App, Task
-from flowctl.portable.record_types import check_names
+from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.scalar_types import Mismatch
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__

@@ -243,7 +243,7 @@ class Handle(Generic[T_co]):
         return self._load(answer.result or NULL, self._converter)  # type: ignore[no-any-return]
 
     def _load(self, stored: Value, converter: Converter | None) -> Any:
-        value = value_of(stored, self._session.control_if_open)
+        value = value_of(stored, self._session.control_if_open, keeps_marks=bool(converter))
         try:
             return converter.load(value) if converter else value
         except Mismatch as error:

@@ -10,8 +10,8 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.sender_warnings import warn_sender
-from flowctl.services.calls import parameters
 from flowctl.services.control import Control
+from flowctl.services.networks import parameters
 
 _POSITIONAL = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 

@@ -164,6 +164,7 @@ class LocalFlow:
         found = webhooks.read(socket, named, body)
         if isinstance(found, webhooks.Verification):
             return None
+        found.check(self._control, socket)
         return self._send(socket, found.payload, found.options, ids=found.ids)
 
     def pause(self) -> None:
@@ -190,9 +191,12 @@ class LocalFlow:
         for sent in self._queue.sent or ():
             if sent.queue == queue and sent.message.content_type == ARGUMENTS:
                 bodies.setdefault(sent.message.id, sent.message.body)  # not retries and repeats
+        calls_sent = [
+            value_of(Value(body), self._control, keeps_marks=True) for body in bodies.values()
+        ]
         return [
             {name: converters[name].load(value) for name, value in values.items()}
-            for values in (value_of(Value(body), self._control) for body in bodies.values())
+            for values in calls_sent
         ]
 
     def approvals(self, socket: str) -> list[Approval]:
@@ -209,7 +213,9 @@ class LocalFlow:
         socket = self._socket(task)
         ids = [call.id for call in self._calls(CallStatus.FINISHED, socket.network, socket.name)]
         answers = outcomes.outcomes(self._control, ids)
-        values = [value_of(result, self._control) for id_ in ids if (result := answers[id_].result)]
+        results = [result for id_ in ids if (result := answers[id_].result)]
+        keeps_marks = not isinstance(task, str)
+        values = [value_of(result, self._control, keeps_marks=keeps_marks) for result in results]
         return values if isinstance(task, str) else list(map(task.signature.result.load, values))
 
     def failures(self) -> list[Call]:

@@ -15,6 +15,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.references import MARK
+from flowctl.portable.unset_marks import without_marks
 from flowctl.services.calls import json_text
 from flowctl.services.control import Control
 
@@ -69,9 +70,9 @@ def _check(value: object) -> tuple[bytes, bool]:
     try:
         return _encode(value).encode(), False
     except TypeError:
-        from flowctl.portable.value_files import require_format  # its imports take time
+        from flowctl.portable.value_files import placeholder  # its imports take time
 
-        return json.dumps(value, allow_nan=False, default=require_format).encode(), True
+        return json.dumps(value, allow_nan=False, default=placeholder).encode(), True
 
 
 def _refuse_keys(value: object) -> None:
@@ -88,8 +89,10 @@ def _refuse_keys(value: object) -> None:
             waiting.extend(item)
 
 
-def value_of(result: Value, control: Control | None = None) -> Any:
+def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool = False) -> Any:
     """Return the Python value of a result: decoded JSON, text or bytes. `control` reads large values.
+
+    For a converter, it `keeps_marks` of unset fields.
 
     >>> value_of(Value(b'{"b": 1.5}')), value_of(Value(b"hi", "text/plain"))
     ({'b': 1.5}, 'hi')
@@ -100,10 +103,10 @@ def value_of(result: Value, control: Control | None = None) -> Any:
     if content_type == JSON:
         try:
             if MARK not in body:
-                return json.loads(body)
+                return json.loads(body if keeps_marks else without_marks(body))
             from flowctl.services.values.payloads import python_value  # its imports take time
 
-            return python_value(control, body)
+            return python_value(control, body, keeps_marks=keeps_marks)
         except RecursionError as error:
             raise Malformed(
                 "the result is nested too deeply for Python", remedy="read it with flowctl result"

@@ -27,8 +27,19 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Callable
 
-from flowctl.portable import record_types
-from flowctl.portable.scalar_types import Converter, Mismatch, choice, expected, is_numpy, scalar
+from flowctl.portable.converters import library_types, record_types, unknown_fields
+from flowctl.portable.converters.definitions import defined
+from flowctl.portable.converters.differences import differences
+from flowctl.portable.scalar_types import (
+    Converter,
+    Mismatch,
+    choice,
+    expected,
+    is_numpy_number,
+    scalar,
+)
+from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.unset_marks import UNSET, unmarked
 
 _LISTS: dict[Any, type] = {
     **{cls: cls for cls in (list, tuple, set, frozenset, collections.deque)},
@@ -47,15 +58,21 @@ _UNCHANGED = frozenset({str, int, bool, type(None)})
 
 def converter(annotation: Any) -> Converter:
     """Return the converter of an annotation; raises `Mismatch` if JSON cannot carry its values."""
-    return _Compiler().compile(annotation, {})
+    try:
+        return _Compiler().compile(annotation, {})
+    except Mismatch:
+        raise
+    except Exception as error:  # libraries have their own errors for types that they do not know
+        reason = str(error).partition("\n")[0]
+        raise Mismatch(f"cannot use the annotation: {type(error).__name__}: {reason}") from error
 
 
 class _Compiler:
     """Compiles one annotation, which may refer to itself."""
 
     def __init__(self) -> None:
-        self._named: dict[Any, list[Converter]] = {}
-        """The converters of classes and aliases; the list is empty while one is compiled."""
+        self._known: dict[Any, Converter] = {}
+        """By the class and the converters of its arguments, so that a type has one converter."""
 
     def compile(self, hint: Any, variables: dict[Any, Converter]) -> Converter:
         """Return the converter of a type; `variables` has those of its type variables."""
@@ -66,18 +83,25 @@ class _Compiler:
             name = hint.__forward_arg__
             raise Mismatch(f"the alias {name} contains itself; use `type {name} = ...`, or Any")
         if hasattr(hint, "__metadata__"):
-            return record_types.constrained(hint) or self.compile(hint.__origin__, variables)
+            return library_types.constrained(hint) or self.compile(hint.__origin__, variables)
         if hasattr(hint, "__supertype__") or getattr(origin, "_name", "") in _QUALIFIERS:
             return self.compile(parts[0] if parts else hint.__supertype__, variables)
         if getattr(origin, "_name", "") == "Literal":
-            return _literal(parts)
-        if origin is tuple and parts[-1:] == (...,):
-            return _list(tuple, self.compile(parts[0], variables))
+            return self._known.setdefault((repr(parts), parts), _literal(parts))
         if origin in (abc.Callable, typing.IO) or getattr(origin, "__name__", "") == "ndarray":
             parts = ()  # a function is refused by its name
-        return self._generic(origin, [self.compile(part, variables) for part in parts])
+        is_open = origin is tuple and parts[-1:] == (...,)
+        compiled = [self.compile(part, variables) for part in (parts[:1] if is_open else parts)]
+        key = (origin, is_open, *compiled)
+        if key not in self._known:
+            made: list[Converter] = []
+            self._known[key] = _later(getattr(origin, "__name__", ""), made)
+            made.append(_list(tuple, *compiled) if is_open else self._generic(hint, compiled))
+            self._known[key] = made[0]
+        return self._known[key]
 
-    def _generic(self, origin: Any, parts: list[Converter]) -> Converter:
+    def _generic(self, hint: Any, parts: list[Converter]) -> Converter:
+        origin = typing.get_origin(hint) or hint
         if origin in UNIONS:
             return _union(parts)
         if origin is tuple and parts:
@@ -88,26 +112,40 @@ class _Compiler:
             return _mapping(origin, *(parts or [ANY, ANY]))
         if origin in (Any, object) or getattr(origin, "_fields", ()) == ("result", "plugs"):
             return ANY  # the result of a `Route` is converted by the other members of its union
-        return self._by_name(type(None) if origin is None else origin, parts)
+        return self._by_name(type(None) if origin is None else origin, hint, parts)
 
-    def _by_name(self, cls: Any, parts: list[Converter]) -> Converter:
+    def _by_name(self, cls: Any, hint: Any, parts: list[Converter]) -> Converter:
         if isinstance(cls, type) and (found := scalar(cls)):
             return found
         if kind := _format_of(cls):
             return _unchanged(kind)
         name = getattr(cls, "__name__", repr(cls))
-        key = cls, tuple(part.name for part in parts)
-        if key in self._named:
-            return self._named[key][0] if self._named[key] else _later(name, self._named[key])
-        made = self._named[key] = []
         variables = dict(zip(getattr(cls, "__parameters__", ()), parts))
         if type(cls).__name__ == "TypeAliasType":
             inner = self.compile(cls.__value__, variables)
         else:
-            inner = record_types.record(cls, lambda hint: self.compile(hint, variables))
-        title = "_".join([name, *key[1]])
-        made.append(inner._replace(name=name, schema=_defined(title, inner)))
-        return made[0]
+            compile_field = partial(self._field, cls, variables)
+            inner = library_types.model(cls, hint) or record_types.record(cls, compile_field)
+        title = "_".join([name, *(part.name for part in parts)])
+        return inner._replace(name=name, schema=defined(title, inner.schema))
+
+    def _field(self, cls: Any, variables: dict[Any, Converter], name: str, hint: Any) -> Converter:
+        """Return the converter of a field, with the type variables of the class that declares it."""
+        for base in vars(cls).get("__orig_bases__", getattr(cls, "__bases__", ())):
+            origin = typing.get_origin(base) or base
+            if _inherits(cls, origin, name):
+                parts = [self.compile(part, variables) for part in typing.get_args(base)]
+                inherited = dict(zip(getattr(origin, "__parameters__", ()), parts))
+                return self._field(origin, inherited, name, hint)
+        return self.compile(hint, variables)
+
+
+def _inherits(cls: Any, base: Any, name: str) -> bool:
+    """Return whether a class has a field of its base unchanged."""
+    if hasattr(cls, "__total__"):  # a TypedDict copies the annotations of its bases
+        return getattr(base, "__annotations__", {}).get(name) is cls.__annotations__[name]
+    field = getattr(base, "__dataclass_fields__", {}).get(name)
+    return field is not None and field is cls.__dataclass_fields__[name]
 
 
 def _format_of(cls: Any) -> str:
@@ -136,28 +174,6 @@ def _later(name: str, made: list[Converter]) -> Converter:
     )
 
 
-def _defined(name: str, inner: Converter) -> Callable[[dict[str, Any]], dict[str, Any]]:
-    """Return a function that puts a schema among the definitions, and refers to it."""
-    titles: dict[int, str] = {}
-
-    def schema(definitions: dict[str, Any]) -> dict[str, Any]:
-        title = titles.get(id(definitions))
-        if title is None:  # else the type contains itself
-            title = titles[id(definitions)] = record_types.free_name(name, definitions)
-            definitions[title] = {}
-            try:
-                found = inner.schema(definitions)
-            finally:
-                del titles[id(definitions)]
-            definitions[title] = found
-            if title != name and definitions[name] == found:
-                del definitions[title]
-                title = name
-        return {"$ref": f"#/$defs/{title}"}
-
-    return schema
-
-
 def _plain(value: Any) -> Any:
     """Return a value without an annotation, which must be one that arrives as it is."""
     if type(value) in _UNCHANGED:
@@ -169,7 +185,7 @@ def _plain(value: Any) -> Any:
     for cls in () if isinstance(value, enum.Enum) else (float, str, int):
         if isinstance(value, cls):
             return typing.cast("Converter", scalar(cls)).dump(value)
-    if is_numpy(value) and value.dtype.kind in "biuf":
+    if is_numpy_number(value):
         return _plain(value.item())
     if _format_of(type(value)):
         return value
@@ -190,8 +206,7 @@ def _list(cls: type, item: Converter) -> Converter:
     name, is_set = f"{cls.__name__}[{item.name}]", cls in (set, frozenset)
 
     def dump(value: Any) -> list[Any]:
-        is_single = isinstance(value, (str, bytes, bytearray, abc.Mapping))
-        if type(value) is not cls and (is_single or not isinstance(value, abc.Collection)):
+        if type(value) is not cls and not _has_items(value):
             raise expected(name, value)
         found = _items(item.dump, value)
         if is_set:
@@ -209,6 +224,12 @@ def _list(cls: type, item: Converter) -> Converter:
             raise Mismatch(f"expected {name}: {error}") from None
 
     return Converter(name, dump, load, lambda defs: {"type": "array", "items": item.schema(defs)})
+
+
+def _has_items(value: Any) -> bool:
+    """Return whether a value consists of what a loop over it yields, unlike a text, a mapping or a table."""
+    is_single = isinstance(value, (str, bytes, bytearray, abc.Mapping)) or hasattr(value, "columns")
+    return isinstance(value, abc.Collection) and not is_single
 
 
 def _tuple(parts: list[Converter]) -> Converter:
@@ -231,31 +252,49 @@ def _mapping(cls: Any, keys: Converter, values: Converter) -> Converter:
     name = f"dict[{keys.name}, {values.name}]"
     dump_key, load_key = partial(_dump_key, keys), partial(_load_key, keys)
 
-    def convert(value: Any, by_key: Callable[[Any], Any], by_value: Callable[[Any], Any]) -> Any:
-        if type(value) is not dict and not isinstance(value, abc.Mapping):
-            raise expected(name, value)
-        found, key = {}, None
-        try:
-            for key, item in value.items():
-                found[by_key(key)] = by_value(item)
-        except Mismatch as error:
-            raise error.inside(f"[{key!r}]") from None
-        return found
+    def dump(value: Any) -> Any:
+        written = _members(name, value, dump_key, values.dump)
+        if len(written) != len(value):
+            raise Mismatch("two keys would become the same text; annotate one type for the keys")
+        return written
 
-    make = cls if cls is collections.OrderedDict else lambda found: found
+    def load(value: Any) -> Any:
+        if type(value) is dict and UNSET in value:
+            value = {key: item for key, item in value.items() if key != UNSET}
+        found = _members(name, value, load_key, values.load)
+        return cls(found) if cls is collections.OrderedDict else found
+
     return Converter(
         name,
-        lambda value: convert(value, dump_key, values.dump),
-        lambda value: make(convert(value, load_key, values.load)),
+        dump,
+        load,
         lambda defs: {"type": "object", "additionalProperties": values.schema(defs)},
     )
 
 
+def _members(
+    name: str, value: Any, by_key: Callable[[Any], Any], by_value: Callable[[Any], Any]
+) -> dict[Any, Any]:
+    if type(value) is not dict and not isinstance(value, abc.Mapping):
+        raise expected(name, value)
+    found, key = {}, None
+    try:
+        for key, item in value.items():
+            found[by_key(key)] = by_value(item)
+    except Mismatch as error:
+        raise error.inside(f"[{key!r}]") from None
+    return found
+
+
 def _dump_key(keys: Converter, key: Any) -> Any:
     text = keys.dump(key)
-    if type(text) is not str and _load_key(keys, text := json.dumps(text)) != key:
-        raise Mismatch(f"the key {key!r} would become text; annotate the type of the keys")
-    return text
+    if type(text) is str:
+        return text
+    with suppress(TypeError):  # the content of a file
+        text = json.dumps(text)
+        if _load_key(keys, text) == key:
+            return text
+    raise Mismatch(f"the key {key!r} would become text; annotate the type of the keys")
 
 
 def _load_key(keys: Converter, text: str) -> Any:
@@ -268,7 +307,7 @@ def _load_key(keys: Converter, text: str) -> Any:
 
 
 def _literal(values: tuple[Any, ...]) -> Converter:
-    wire = {value: converter(type(value)).dump(value) for value in values}
+    wire = [(value, converter(type(value)).dump(value)) for value in values]
     return choice(" | ".join(map(repr, values)), wire)
 
 
@@ -276,9 +315,9 @@ def _union(members: list[Converter]) -> Converter:
     members = sorted(members, key=lambda member: member is ANY)
     name = " | ".join(member.name for member in members)
     exact = {
-        cls: member for cls, word in _EXACT.items() for member in members if member.name == word
+        cls: [member] for cls, word in _EXACT.items() for member in members if member.name == word
     }
-    others = [member for member in members if member.name != "None"]
+    others = [member for member in members if member.name != "None"] or members
     classes = [member.name.partition("[")[0] for member in others]
     # A value is written by the member for its own class, although a base class or a set would take it.
     writers = {
@@ -286,47 +325,77 @@ def _union(members: list[Converter]) -> Converter:
         for word in classes
     }
 
-    def first(direction: str, value: Any, order: list[Converter] = others) -> tuple[Converter, Any]:
-        errors = []
-        for member in (exact[type(value)],) if type(value) in exact else order:
-            try:
-                return member, getattr(member, direction)(value)
-            except Mismatch as error:
-                errors.append(error)
-        deepest = max(errors, key=lambda error: len(error.path))
-        raise deepest if deepest.path or len(errors) == 1 else expected(name, value)
+    def load(value: Any) -> Any:
+        candidates = exact.get(type(value), others)
+        if len(candidates) > 1 and unknown_fields.are_ignored():
+            candidates = _by_fit(candidates, value)
+        return _first(name, candidates, "load", value)[1]
 
     def dump(value: Any) -> Any:
-        member, found = first("dump", value, writers.get(type(value).__name__, others))
-        if member is not others[0] and type(found) in (dict, list, str) and type(value) is not dict:
-            taker, taken = first("load", found)
-            if taker is not member and taken != value:
-                _check_substitute(member, taker, found, taken)
+        candidates = exact.get(type(value)) or writers.get(type(value).__name__, others)
+        member, found = _first(name, candidates, "dump", value)
+        readers = exact.get(type(found), others)
+        if member is not readers[0]:
+            taker, taken = _first(name, readers, "load", found)
+            if taker is not member:
+                _check_substitute(member, taker, value, found, taken)
         return found
 
     def schema(definitions: dict[str, Any]) -> dict[str, Any]:
         return {"anyOf": [member.schema(definitions) for member in members]}
 
-    return Converter(name, dump, lambda value: first("load", value)[1], schema)
+    return Converter(name, dump, load, schema)
 
 
-def _check_substitute(member: Converter, taker: Converter, sent: Any, taken: Any) -> None:
+def _first(
+    name: str, members: list[Converter], direction: str, value: Any
+) -> tuple[Converter, Any]:
+    """Return the first member of a union that converts a value, and its result."""
+    errors = []
+    for member in members:
+        try:
+            return member, getattr(member, direction)(value)
+        except Mismatch as error:
+            errors.append(error)
+    deepest = max(errors, key=lambda error: len(error.path))
+    raise deepest if deepest.path or len(errors) == 1 else expected(name, value)
+
+
+def _by_fit(members: list[Converter], value: Any) -> list[Converter]:
+    """Return the member of a union that ignores the least of a value; all members if none reads it."""
+    losses = {}
+    for member in members:
+        with unknown_fields.ignoring() as sizes, suppress(Mismatch):
+            member.load(value)
+            losses[member] = sum(sizes)
+    return [min(losses, key=losses.__getitem__)] if losses else members
+
+
+def _check_substitute(
+    member: Converter, taker: Converter, value: Any, sent: Any, taken: Any
+) -> None:
     """Refuse a value that an earlier member of its union would read as something else.
 
-    The same text in another class passes, such as a `Path` for `str | Path`.
+    The same JSON in another class passes with a warning, such as a `Path` for `str | Path`.
     """
-    if type(sent) is dict:
+    if type(taken) is type(value) and not any(differences(value, taken)):
+        return
+    if type(sent) is dict and type(value) is not dict:
         remedy = 'give each a field such as kind: Literal["..."]'
     elif bool(_BINARY.search(member.name)) != bool(_BINARY.search(taker.name)):
         remedy = "bytes are sent as base64 text, so annotate only one of them"
     elif taker.dump(taken) != sent:
         remedy = f"that changes it to {reprlib.repr(taken)}, so put {member.name} first"
     else:
+        warn_sender(
+            f"this {member.name} arrives as {taker.name}, whose JSON is the same; "
+            "annotate only one of them"
+        )
         return
     raise Mismatch(
         f"this {member.name} would arrive as {taker.name}, whose JSON is the same; {remedy}"
     )
 
 
-ANY = Converter("Any", _plain, lambda value: value, lambda _: {})
+ANY = Converter("Any", _plain, unmarked, lambda _: {})
 _OBJECT = _mapping(dict, ANY, ANY)

@@ -10,17 +10,17 @@ import base64
 import datetime as dt
 import json
 from contextlib import suppress
-from decimal import Decimal
 from importlib import import_module
 from itertools import chain
-from typing import Any, Callable, Dict
-from uuid import UUID
+from typing import Any, Dict
+
+from flowctl.portable.pandas_cells import tag, untag
 
 pd, np, pa = (import_module(name) for name in ("pandas", "numpy", "pyarrow"))
 
 _Note = Dict[str, Any]
 _NOTES = b"flowctl"
-_PLAIN = (str, bytes, int, float, bool, dt.date, Decimal)
+_PLAIN = (str, bytes, int, float, bool, dt.date)
 """Arrow keeps cells that all have one of these types."""
 _MISSING = {"NoneType": None, "float": float("nan"), "NAType": pd.NA, "NaTType": pd.NaT}
 
@@ -38,6 +38,8 @@ def to_table(frame: Any) -> Any:
         "label_notes": label_notes,
         "labels": _pack(labels),
         "width": frame.shape[1],
+        "attrs": _encode_attrs(frame.attrs),
+        "unique_labels": not frame.flags.allows_duplicate_labels,
     }
     schema = _usual_schema(frame)
     metadata = {**schema.metadata, _NOTES: json.dumps(about)}
@@ -55,19 +57,31 @@ def to_frame(table: Any) -> Any:
     frame = pd.DataFrame(dict(enumerate(stored[:width])), index=range(len(index)), copy=True)
     frame.index = index
     frame.columns = _index(list(map(_decode, labels, about["label_notes"])), about["columns"])
-    frame.attrs = table.schema.pandas_metadata.get("attributes", {})
+    usual_attrs = table.schema.pandas_metadata.get("attributes", {})
+    frame.attrs = untag(about["attrs"]) if "attrs" in about else usual_attrs
+    frame.flags.allows_duplicate_labels = not about.get("unique_labels")
     return frame
+
+
+def _encode_attrs(attrs: dict[Any, Any]) -> Any:
+    try:
+        return tag(attrs)
+    except ValueError as error:
+        raise ValueError(f"attrs: {error}; remove it") from error
 
 
 def _usual_schema(frame: Any) -> Any:
     """Return the names and metadata that other readers of the file expect."""
     head = frame.iloc[:0].rename_axis([n if n is None else str(n) for n in frame.index.names])
+    head.attrs = {}  # pyarrow warns of those that are not JSON
     kinds = {level.inferred_type for level in _levels(head.columns)}
     if not (head.columns.is_unique and kinds <= {"string", "integer", "floating", "datetime64"}):
         head.columns = [f"{position}: {label}" for position, label in enumerate(head.columns)]
     is_range = isinstance(frame.index, pd.RangeIndex)
     schema = pa.Table.from_pandas(head, preserve_index=None if is_range else True).schema
     usual = schema.pandas_metadata
+    with suppress(TypeError, ValueError):
+        usual["attributes"] = json.loads(json.dumps(frame.attrs))
     if is_range:
         usual["index_columns"][0].update(zip(("start", "stop", "step"), _range(frame.index)))
     return schema.with_metadata({b"pandas": json.dumps(usual)})
@@ -94,7 +108,7 @@ def _levels(index: Any) -> list[Any]:
 
 def _describe(index: Any) -> _Note:
     return {
-        "names": _tag(list(index.names)),
+        "names": tag(list(index.names)),
         "range": _range(index) if isinstance(index, pd.RangeIndex) else None,
         "multi": isinstance(index, pd.MultiIndex),
         "freq": None if isinstance(index, pd.PeriodIndex) else getattr(index, "freqstr", None),
@@ -109,7 +123,7 @@ def _index(levels: list[Any], note: _Note) -> Any:
     if note["freq"]:
         with suppress(ValueError):  # the name of a frequency omits its holidays
             index = type(index)(index, freq=note["freq"])
-    index.names = _untag(note["names"])
+    index.names = untag(note["names"])
     return index
 
 
@@ -140,25 +154,40 @@ def _encode(values: Any) -> tuple[Any, _Note]:
     is_arrow = isinstance(dtype, getattr(pd, "ArrowDtype", ()))
     name = f"string[{dtype.storage}]" if str(dtype) == "string" else str(dtype)
     array = pa.array(values, from_pandas=True)
-    return array if len(array) else _whole(array), {"dtype": "arrow" if is_arrow else name}
+    note = {"dtype": "arrow" if is_arrow else name}
+    arrived = _decode(pa.chunked_array([_whole(array[:1])]), note).dtype
+    if arrived != dtype:
+        raise ValueError(f"{dtype} would arrive as {arrived}")
+    return array if len(array) else _whole(array), note
 
 
 def _encode_objects(cells: Any) -> tuple[Any, _Note]:
     """Use a type of Arrow if that keeps all cells, and JSON texts otherwise."""
     absent = pd.isna(cells)
-    present, missing = cells[~absent], {type(cell).__name__ for cell in cells[absent]}
+    present = cells[~absent]
+    missing = {type(cell).__name__ for cell in cells[absent]}
     kinds = set(map(type, present))
     if len(kinds) <= 1 and len(missing) <= 1 and missing <= set(_MISSING):
         with suppress(pa.ArrowException, TypeError, ValueError, OverflowError):
             array = pa.array(cells, mask=absent, from_pandas=False)
             note = {"missing": min(missing, default="NoneType"), "arrays": np.ndarray in kinds}
-            if kinds == {list} and _is_plain(chain.from_iterable(present)):
-                return array, {**note, "arrays": True}
-            if note["arrays"] or _is_plain(present[:1]):
+            if _keeps(array, present):
                 return array, note
-            if repr(array.drop_null().to_pylist()) == repr(present.tolist()):
-                return array, note
-    return pa.array([json.dumps(_tag(cell)) for cell in cells], pa.large_string()), {"json": True}
+    return pa.array([json.dumps(tag(cell)) for cell in cells], pa.large_string()), {"json": True}
+
+
+def _keeps(array: Any, cells: Any) -> bool:
+    """Return whether an Arrow array returns these cells, which have one type, as they are."""
+    if _is_plain(cells[:1]):
+        return True
+    kind = type(cells[0])
+    if kind is np.ndarray:
+        dtype = cells[0].dtype
+        is_numeric = dtype.kind in "biuf" and dtype.isnative
+        return is_numeric and all(cell.ndim == 1 and cell.dtype == dtype for cell in cells)
+    if kind is list and _is_plain(chain.from_iterable(cells)):
+        return True
+    return repr(array.drop_null().to_pylist()) == repr(cells.tolist())
 
 
 def _is_plain(cells: Any) -> bool:
@@ -192,7 +221,7 @@ def _decode(array: Any, note: _Note) -> Any:
 
 def _decode_objects(array: Any, note: _Note) -> Any:
     if "json" in note:
-        cells = [_untag(json.loads(text)) for text in array.to_pylist()]
+        cells = [untag(json.loads(text)) for text in array.to_pylist()]
         return np.fromiter(cells, object, len(cells))
     if note["arrays"]:
         cells = [cell if cell is None else cell.copy() for cell in array.to_pandas()]
@@ -200,47 +229,3 @@ def _decode_objects(array: Any, note: _Note) -> Any:
         cells = array.to_pylist()
     missing = _MISSING[note["missing"]]
     return np.fromiter((missing if cell is None else cell for cell in cells), object, len(cells))
-
-
-def _tag(cell: Any) -> Any:
-    """Return a cell as JSON; another type is an object with its name as the only key, such as `$date`."""
-    if isinstance(cell, (np.number, np.bool_)) and cell.dtype.kind in "biuf":
-        cell = cell.item()
-    if cell is None or isinstance(cell, (str, int, float)):
-        return cell
-    if isinstance(cell, list):
-        return [_tag(item) for item in cell]
-    if isinstance(cell, dict):
-        if all(isinstance(key, str) and key[:1] != "$" for key in cell):
-            return {key: _tag(item) for key, item in cell.items()}
-        return {"$dict": [_tag(list(pair)) for pair in cell.items()]}
-    name = type(cell).__name__
-    if name not in _TAGS:
-        raise ValueError(f"a value of the type {name} would need pickle")
-    return {f"${name}": _tag(_TAGS[name][0](cell))}
-
-
-def _untag(data: Any) -> Any:
-    if isinstance(data, list):
-        return [_untag(item) for item in data]
-    if not isinstance(data, dict):
-        return data
-    key = next(iter(data), "")
-    if key[:1] == "$":
-        return _TAGS[key[1:]][1](_untag(data[key]))
-    return {key: _untag(item) for key, item in data.items()}
-
-
-_TAGS: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
-    **{cls.__name__: (list, cls) for cls in (tuple, set, frozenset, dict)},
-    **{cls.__name__: (str, cls) for cls in (Decimal, UUID, complex, pd.Timestamp, pd.Timedelta)},
-    **{cls.__name__: (str, cls.fromisoformat) for cls in (dt.date, dt.datetime, dt.time)},
-    "timedelta": (lambda d: [d.days, d.seconds, d.microseconds], lambda d: dt.timedelta(*d)),
-    "bytes": (bytes.hex, bytes.fromhex),
-    "ndarray": (lambda a: [a.tolist(), a.dtype.str], lambda parts: np.array(*parts)),
-    "Period": (lambda p: [str(p), p.freqstr], lambda parts: pd.Period(*parts)),
-    "Interval": (lambda i: [i.left, i.right, i.closed], lambda parts: pd.Interval(*parts)),
-    "NAType": (str, lambda _: pd.NA),
-    "NaTType": (str, lambda _: pd.NaT),
-}
-"""By the name of a class: how a value is written, and how it is read."""

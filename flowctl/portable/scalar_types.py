@@ -13,10 +13,14 @@ from datetime import date, datetime, time, timedelta
 from pathlib import Path, PurePath
 from typing import Any, Callable, NamedTuple
 
+from flowctl.portable.file_copies import FileCopy, is_file_of_call
+
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
 _DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
 _SECONDS = (604800, 86400, 3600, 60, 1)
 """The units of the groups of `_DURATION`."""
+_LARGEST_NUMBER = 8
+"""Bytes of a `float`."""
 
 
 class Mismatch(TypeError):
@@ -60,6 +64,11 @@ def is_numpy(value: object) -> bool:
     return isinstance(value, getattr(sys.modules.get("numpy"), "generic", ()))
 
 
+def is_numpy_number(value: Any) -> bool:
+    """Return whether a value is a scalar of numpy that equals a `bool`, `int` or `float`."""
+    return is_numpy(value) and value.dtype.kind in "biuf" and value.itemsize <= _LARGEST_NUMBER
+
+
 def scalar(cls: type) -> Converter | None:
     """Return the converter of a class without parts; None for other classes."""
     if cls in _PLAIN:
@@ -67,7 +76,7 @@ def scalar(cls: type) -> Converter | None:
     if issubclass(cls, enum.Enum):
         return _enum(cls)
     if issubclass(cls, PurePath):
-        return _text(cls, str, cls, "a path", {}, accepts=PurePath, reads=(type(Path()),))
+        return _file_copy(cls) if issubclass(cls, FileCopy) else _path(cls)
     if cls.__module__ == "numpy":
         return _numpy(cls)
     place = cls.__module__, cls.__name__  # `uuid` and `decimal` take time to load
@@ -76,9 +85,9 @@ def scalar(cls: type) -> Converter | None:
     return _decimal(cls) if place == ("decimal", "Decimal") else None
 
 
-def choice(name: str, wire: dict[Any, Any]) -> Converter:
-    """Return the converter of a fixed set of values; `wire` has the JSON value of each."""
-    known = list(wire.values())
+def choice(name: str, wire: list[tuple[Any, Any]]) -> Converter:
+    """Return the converter of a fixed set of values; `wire` has each with its JSON value."""
+    known = [written for _, written in wire]
 
     def pick(pairs: list[tuple[Any, Any]]) -> Callable[[Any], Any]:
         def convert(value: Any) -> Any:
@@ -89,7 +98,15 @@ def choice(name: str, wire: dict[Any, Any]) -> Converter:
 
         return convert
 
-    dump, load = pick(list(wire.items())), pick(list(zip(known, wire)))
+    write = pick(wire)
+    load = pick([(written, value) for value, written in wire])
+
+    def dump(value: Any) -> Any:
+        written = write(value)
+        if type(load(written)) is not type(value):
+            raise Mismatch(f"{value!r} would arrive as {load(written)!r}, whose JSON is the same")
+        return written
+
     return Converter(name, dump, load, lambda _: {"enum": known})
 
 
@@ -98,7 +115,7 @@ def _enum(cls: Any) -> Converter:
         return _wrapped(cls, _PLAIN[int], lambda flag: flag.value)
     is_plain = all(isinstance(member.value, (str, int)) for member in cls)
     return choice(
-        cls.__name__, {member: member.value if is_plain else member.name for member in cls}
+        cls.__name__, [(member, member.value if is_plain else member.name) for member in cls]
     )
 
 
@@ -138,7 +155,7 @@ def _wrapped(cls: Any, inner: Converter, unwrap: Callable[[Any], Any]) -> Conver
 
 def _text(
     cls: type,
-    write: Callable[[Any], str],
+    write: Callable[[Any], Any],
     read: Callable[[Any], Any],
     form: str,
     schema: dict[str, Any],
@@ -148,7 +165,7 @@ def _text(
 ) -> Converter:
     """Return the converter of a class that is text in JSON; `reads` are other types that `read` takes."""
 
-    def dump(value: Any) -> str:
+    def dump(value: Any) -> Any:
         if not isinstance(value, accepts or cls) or (cls is date and isinstance(value, datetime)):
             raise expected(cls.__name__, value)
         return write(value)
@@ -163,6 +180,31 @@ def _text(
 
     types = ["string", "number"] if float in reads else "string"
     return Converter(cls.__name__, dump, load, lambda _: {"type": types, **schema})
+
+
+def _path(cls: type) -> Converter:
+    """Return the converter of the name of a file."""
+
+    def write(path: PurePath) -> Any:
+        if is_file_of_call(path):
+            return FileCopy(path)
+        if isinstance(path, FileCopy):
+            raise Mismatch(
+                f"the annotation {cls.__name__} would send only the name of this FileCopy; "
+                "annotate it as FileCopy, or send Path(path)"
+            )
+        return str(path)
+
+    return _text(cls, write, cls, "a path", {}, accepts=PurePath, reads=(type(Path()), FileCopy))
+
+
+def _file_copy(cls: type) -> Converter:
+    def convert(value: Any) -> Any:
+        if not isinstance(value, Path):
+            raise expected("the path of a file, such as FileCopy(name)", value)
+        return cls(value)
+
+    return Converter(cls.__name__, convert, convert, lambda _: {"description": "file"})
 
 
 def _decimal(cls: type) -> Converter:
@@ -185,10 +227,19 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
                 f"a time has no offset in {value.tzinfo}, so it would arrive without its zone; "
                 "send a datetime, or the name of the zone as another value"
             )
+        _refuse_nanoseconds(value)
         return value.isoformat()
 
     form = f'a {cls.__name__} such as "{example}"'
     return _text(cls, write, read, form, {"format": format_})
+
+
+def _refuse_nanoseconds(value: Any) -> None:
+    """Refuse the times and durations of pandas that those of Python cannot hold."""
+    if type(value).__name__ == "NaTType":
+        raise Mismatch("NaT is not a time; send None")
+    if getattr(value, "nanosecond", 0) or getattr(value, "nanoseconds", 0):
+        raise Mismatch(f'{value} would lose its nanoseconds; use round("us")')
 
 
 def _write_duration(value: timedelta) -> str:
@@ -197,6 +248,7 @@ def _write_duration(value: timedelta) -> str:
     >>> _write_duration(timedelta(days=1, seconds=1.5)), _write_duration(-timedelta(minutes=2))
     ('P1DT1.5S', '-PT120S')
     """
+    _refuse_nanoseconds(value)
     size = abs(value)
     seconds = f"{size.seconds}.{size.microseconds:06}".rstrip("0").rstrip(".")
     return f"{'-' * (value.days < 0)}P{f'{size.days}D' * bool(size.days)}T{seconds}S"
@@ -259,6 +311,13 @@ def _float(value: Any) -> float:
     raise expected("a finite number", value)
 
 
+def _exact_float(value: Any) -> float:
+    number = _float(value)
+    if number != value:
+        raise Mismatch(f"{value!r} would arrive as {number!r}; convert it with float()")
+    return number
+
+
 def _str(value: Any) -> str:
     if type(value) is str:
         return value
@@ -271,7 +330,7 @@ _PLAIN: dict[type, Converter] = {
     type(None): Converter("None", _none, _none, lambda _: {"type": "null"}),
     bool: Converter("bool", _bool, _bool, lambda _: {"type": "boolean"}),
     int: Converter("int", _int, _load_int, lambda _: {"type": "integer"}),
-    float: Converter("float", _float, _float, lambda _: {"type": "number"}),
+    float: Converter("float", _exact_float, _float, lambda _: {"type": "number"}),
     str: Converter("str", _str, _str, lambda _: {"type": "string"}),
     bytes: _bytes(bytes),
     bytearray: _bytes(bytearray),

@@ -13,8 +13,11 @@ from collections import abc, defaultdict
 from typing import TYPE_CHECKING, Any, Callable
 
 from flowctl.portable.conversion import ANY, UNIONS, converter
-from flowctl.portable.record_types import check_names, convert_each, hints, inline_root
+from flowctl.portable.converters import unknown_fields
+from flowctl.portable.converters.definitions import inline_root
+from flowctl.portable.converters.record_types import check_names, convert_each, hints
 from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.unset_marks import UNSET
 
 if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
     Parameters = abc.Sequence[tuple[str, str, bool]]
@@ -98,6 +101,9 @@ class Signature:
 
     def load(self, values: dict[str, Any], **offered: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and the keyword arguments for a JSON object of arguments."""
+        if values.keys() != self._loads.keys():
+            values = {name: value for name, value in values.items() if name != UNSET}
+            values = values if self._others else unknown_fields.known_only(values, self._loads)
         kwargs = {**self._convert(values, self._loads), **offered}
         if not self._by_place:
             return [], kwargs

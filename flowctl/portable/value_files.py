@@ -14,6 +14,7 @@ from array import array
 from contextlib import suppress
 from typing import IO, Any, Callable, Iterator
 
+from flowctl.portable.file_copies import CALL_FOLDER_SUFFIX
 from flowctl.portable.references import (
     KEY,
     LARGE,
@@ -23,12 +24,16 @@ from flowctl.portable.references import (
     new_value_id,
     substitute,
 )
+from flowctl.portable.scalar_types import is_numpy_number
+from flowctl.portable.unset_marks import UNSET_MARK, without_marks
 from flowctl.portable.value_formats import FORMATS, Source, type_name
 
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
 SMALL = 32 << 10
 """Bytes up to which a part of a value stays in its message."""
+HAS_MARKS = "has_marks"
+"""A key of the reference to stored JSON with marks of unset fields."""
 _MOST_MEMBERS, _MOST_STORED_MEMBERS = 1000, 64
 """Limits for a large object whose small members stay in its message."""
 _COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separators": (",", ":")}
@@ -76,16 +81,20 @@ class ValueWriter:
         with file:
             file.write(body)
         reference = {KEY: value_id, "type": kind, "size": len(body), "shape": [len(value)]}
+        if UNSET_MARK in body:
+            reference[HAS_MARKS] = True
         inside = [{KEY: other} for other in ids_in(body)]
         return {**reference, "inside": inside} if inside else reference
 
-    def _reference(self, value: Any) -> Reference:
+    def _reference(self, value: Any) -> Any:
+        if is_numpy_number(value):
+            return value.item()
         if id(value) not in self._parts:
             self._parts[id(value)] = self._write(value)
         return self._parts[id(value)]
 
     def _write(self, value: Any) -> Reference:
-        kind = require_format(value)
+        kind = _require_format(value)
         is_small = not self._folder or _is_small(value)
         value_id, file = ("", io.BytesIO()) if is_small else self._create()
         with file:
@@ -110,7 +119,12 @@ class ValueWriter:
         return value_id, file
 
 
-def require_format(value: Any) -> str:
+def placeholder(value: Any) -> Any:
+    """Return a JSON value in place of one that `ValueWriter` can write; raises TypeError for others."""
+    return value.item() if is_numpy_number(value) else _require_format(value)
+
+
+def _require_format(value: Any) -> str:
     """Return the type of a value that is not JSON; raises TypeError if it has no format."""
     if kind := type_name(type(value)):
         return kind
@@ -128,23 +142,36 @@ class ValueReader:
     """Replaces references by their values. `find` returns the path of a stored value, given its ID.
 
     Files that the receiver gets are put below `folder`, by default that for temporary files.
+    With the `prefix` of a call, their folders are recognized by `is_file_of_call`.
     """
 
     def __init__(
         self, find: Callable[[str], str], folder: str | None = None, prefix: str = ""
     ) -> None:
-        self._find, self._folder, self._prefix = find, folder, prefix or "flowctl-"
+        self._find = find
+        self._folder = folder
+        self._prefix = prefix or "flowctl-"
+        self._suffix = CALL_FOLDER_SUFFIX if prefix else ""
         self._folders: list[str] = []
         self._files: list[Any] = []
 
-    def load(self, body: bytes) -> Any:
-        """Return the value of a JSON text.
+    def load(self, body: bytes, *, keeps_marks: bool = False) -> Any:
+        """Return the value of a JSON text; for a converter, it `keeps_marks` of unset fields.
 
         Raises:
             ValueError: it is damaged, or the library of a value is not installed.
             OSError: a file cannot be read.
         """
-        return substitute(body, self._value)
+
+        def replace(reference: Reference) -> Any:
+            if reference["type"] in FORMATS:
+                return self._value(reference)
+            return parse(self._json(reference))
+
+        def parse(text: bytes) -> Any:
+            return _parse(text if keeps_marks else without_marks(text), replace)
+
+        return parse(body)
 
     def load_json(self, body: bytes, *, with_data: bool = False) -> Any:
         """Return JSON values; what is not JSON remains a reference, which contains its bytes if `with_data`."""
@@ -173,8 +200,6 @@ class ValueReader:
 
     def _value(self, reference: Reference) -> Any:
         kind = reference["type"]
-        if kind not in FORMATS:
-            return _parse(self._json(reference), self._value)
         try:
             value = FORMATS[kind].read(self.source(reference), reference, self._new_folder)
         except ImportError as error:
@@ -195,7 +220,7 @@ class ValueReader:
             return b"[" + file.read(end - start).rstrip(b", \t\r\n") + b"]"
 
     def _new_folder(self) -> str:
-        self._folders.append(tempfile.mkdtemp(prefix=self._prefix, dir=self._folder))
+        self._folders.append(tempfile.mkdtemp(self._suffix, self._prefix, self._folder))
         return self._folders[-1]
 
 

@@ -16,6 +16,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import IO, Any, Callable, Dict, Iterator, NamedTuple, Union
 
+from flowctl.portable.file_copies import FileCopy, is_file_of_call
+from flowctl.portable.sender_warnings import warn_sender
+
 _Facts = Dict[str, Any]
 Source = Union[str, bytes]
 """The path of a file, or its content."""
@@ -45,8 +48,8 @@ def type_name(cls: Any) -> str:
         if issubclass(cls, bases):
             return name
     for name in FORMATS:
-        module, _, attribute = name.partition(".")
-        if attribute and issubclass(cls, getattr(sys.modules.get(module), attribute, ())):
+        module, _, attribute = name.rpartition(".")
+        if module and issubclass(cls, getattr(sys.modules.get(module), attribute, ())):
             return name
     return "open file" if cls.__name__ == "_TemporaryFileWrapper" else ""
 
@@ -76,7 +79,13 @@ def _read_bytes(source: Source, *_: Any) -> bytes:
 def _write_path(path: Path, file: IO[bytes]) -> _Facts:
     if not path.is_file():
         raise ValueError(
-            f"{path} is not a file; a Path sends the content of a file, and str(path) its name"
+            f"{path} is not a file, so its content cannot be sent; str(path) sends its name"
+        )
+    if not isinstance(path, FileCopy) and not is_file_of_call(path):
+        warn_sender(
+            "a Path that no annotation describes sends a copy of its file, and changes to the copy "
+            "are lost. Write flowctl.FileCopy(path) for a copy, or str(path) for the name; a task "
+            "can also be annotated with FileCopy or Path"
         )
     with path.open("rb") as content:
         shutil.copyfileobj(content, file, _BLOCK)
@@ -124,6 +133,13 @@ def _read_open(source: Source, facts: _Facts, _: Any) -> Any:
     return io.TextIOWrapper(file, "utf-8", newline="") if facts.get("text") else file
 
 
+def _warn_of_subclass(value: Any, cls: type) -> None:
+    if type(value) is not cls:
+        warn_sender(
+            f"this {type(value).__name__} arrives as a plain {cls.__name__}; convert it to one"
+        )
+
+
 def _write_array(array: Any, file: IO[bytes]) -> _Facts:
     if array.dtype.hasobject:
         raise ValueError("an array of Python objects would need pickle; use astype() or tolist()")
@@ -132,6 +148,8 @@ def _write_array(array: Any, file: IO[bytes]) -> _Facts:
     if array.dtype.names and len(repr(array.dtype.descr).encode()) > _LONGEST_DTYPE:
         raise ValueError("numpy does not read an array with so many fields; send a table")
     numpy = import_module("numpy")
+    if not isinstance(array, numpy.memmap):
+        _warn_of_subclass(array, numpy.ndarray)
     numpy.lib.format.write_array(file, numpy.asarray(array), allow_pickle=False)
     return {"shape": list(array.shape), "dtype": str(array.dtype)[:60]}
 
@@ -170,6 +188,7 @@ def _write_table(table: Any, file: IO[bytes]) -> _Facts:
 def _write_pandas(frame: Any, file: IO[bytes]) -> _Facts:
     from flowctl.portable.pandas_tables import to_table
 
+    _warn_of_subclass(frame, import_module("pandas").DataFrame)
     return {**_write_table(to_table(frame), file), "shape": list(frame.shape)}
 
 
@@ -180,13 +199,27 @@ def _read_pandas(source: Source, *_: Any) -> Any:
 
 
 def _write_pandas_series(series: Any, file: IO[bytes]) -> _Facts:
-    _write_pandas(series.to_frame("values" if series.name is None else series.name), file)
+    label = "values" if series.name is None else series.name
+    frame = series.to_frame(0)
+    frame.columns = import_module("pandas").Index([label], dtype=object, tupleize_cols=False)
+    _write_pandas(frame, file)
     return {"shape": [len(series)], "dtype": str(series.dtype), "unnamed": series.name is None}
 
 
 def _read_pandas_series(source: Source, facts: _Facts, _: Any) -> Any:
     series = _read_pandas(source).iloc[:, 0]
     return series.rename(None) if facts.get("unnamed") else series
+
+
+def _write_pandas_index(index: Any, file: IO[bytes]) -> _Facts:
+    _write_pandas(import_module("pandas").DataFrame(index=index), file)
+    return {"shape": [len(index)], "dtype": str(index.dtype)}
+
+
+def _write_pandas_array(array: Any, file: IO[bytes]) -> _Facts:
+    pandas = import_module("pandas")
+    is_of_objects = str(array.dtype) == "object"  # else pandas would infer a dtype
+    return _write_pandas_series(pandas.Series(array, dtype=object if is_of_objects else None), file)
 
 
 def _write_polars(frame: Any, file: IO[bytes]) -> _Facts:
@@ -212,6 +245,12 @@ FORMATS = {
     "numpy.ndarray": Format(_write_array, _read_array, "application/x-npy"),
     "pandas.DataFrame": Format(_write_pandas, _read_pandas, _ARROW),
     "pandas.Series": Format(_write_pandas_series, _read_pandas_series, _ARROW),
+    "pandas.Index": Format(
+        _write_pandas_index, lambda source, *_: _read_pandas(source).index, _ARROW
+    ),
+    "pandas.api.extensions.ExtensionArray": Format(
+        _write_pandas_array, lambda source, *_: _read_pandas(source).iloc[:, 0].array, _ARROW
+    ),
     "polars.DataFrame": Format(_write_polars, _read_polars, _ARROW),
     "polars.Series": Format(
         _write_polars_series, lambda source, *_: _read_polars(source).to_series(), _ARROW

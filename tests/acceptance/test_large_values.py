@@ -10,7 +10,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from flowctl import CallFailed, Flow, funnel, pipeline, segment
+from flowctl import CallFailed, FileCopy, Flow, funnel, pipeline, segment
 from flowctl.portable.references import LARGE
 from flowctl.services.values import collection
 from tests.api import Api
@@ -38,6 +38,7 @@ processors:
         def shout(file):
             file.write_text(file.read_text().upper())
             return {"name": file.name, "place": str(file), "file": file}
+        def marked(count): return {"a": ["x"] * count, "b": None, "$flowctl_unset": {"b": "default"}}
         def refuse(value): raise ValueError("refused")
         def rescue(failure): return len(failure["input"])
     sockets:
@@ -53,6 +54,7 @@ processors:
       pair: pair
       total: total
       shout: shout
+      marked: marked
       refuse: refuse
       rescue: rescue
       batched: {task: each, batch: {size: 2, wait: 1m}}
@@ -110,7 +112,7 @@ def test_the_client_sends_and_receives_arrays_inside_of_json(flow: Flow) -> None
 
 def test_a_function_gets_a_private_copy_of_a_file(flow: Flow, tmp_path: Path) -> None:
     (sent := tmp_path / "report.txt").write_text("a" * SIZE)
-    handle = flow.p.shout.send(sent)
+    handle = flow.p.shout.send(FileCopy(sent))
     found = handle.result(60)
     assert (found["name"], found["file"].read_text()) == ("report.txt", "A" * SIZE)
     assert not Path(found["place"]).exists()
@@ -153,6 +155,20 @@ def test_the_command_line_sends_prints_and_replays_them(cluster: Cluster) -> Non
     again = cluster.flowctl("replay", call_id, "-o", "name").strip().removeprefix("call/")
     assert json.loads(cluster.flowctl("result", again, "--wait")) == document
     assert cluster.flowctl("call", "p.blob", str(SIZE)) == "x" * SIZE
+
+
+def test_readers_without_a_model_get_no_marks_of_unset_fields(cluster: Cluster, flow: Flow) -> None:
+    token = cluster.flowctl("token", "add", "reader", "--role", "operator").strip()
+    api = Api(cluster)
+    try:
+        for count in (1, SIZE // 3):
+            expected = {"a": ["x"] * count, "b": None}
+            assert flow.p.marked(count, timeout=60) == expected
+            assert json.loads(cluster.flowctl("call", "p.marked", str(count))) == expected
+            path = "/v1/networks/big/sockets/p.marked"
+            assert api("POST", path, token, json=count).json() == expected
+    finally:
+        api.stop()
 
 
 def test_a_reference_to_nothing_fails_its_call(flow: Flow) -> None:

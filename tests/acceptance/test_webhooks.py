@@ -37,6 +37,15 @@ processors:
       chat: {task: echo, webhook: slack}
       mail: {task: echo, webhook: standard}
       private: echo
+  typed:
+    typed: true
+    source:
+      code: |
+        from typing import NamedTuple
+        class Order(NamedTuple):
+            id: int
+        def take(order: Order) -> int: return order.id
+    sockets: {take: {webhook: true}}
 """
 SOCKETS = "/v1/networks/shop/sockets"
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -100,6 +109,16 @@ def test_a_function_gets_the_same_value_as_in_a_local_flow(api: Api, tmp_path: P
         assert [found["value"] for found in local.results("inbox.plain")] == [
             value for _, value in cases
         ]
+
+
+def test_only_a_delivery_may_have_further_fields(api: Api) -> None:
+    place, order = address(api, "typed.take"), {"id": 7, "new": 1}
+    for _ in range(2):  # by the second time, the server knows the annotations
+        assert result(api, api("POST", place, json=order)) == 7
+    assert api("POST", place, json={"id": "seven", "new": 1}).status_code == 422
+    assert (
+        "'new' was unexpected" in api.cluster.invoke("send", "typed.take", json.dumps(order)).stderr
+    )
 
 
 def test_bad_requests_get_the_status_that_stops_a_sender(api: Api) -> None:

@@ -7,7 +7,7 @@ import functools
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
@@ -27,6 +27,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 import numpy as np
+import pandas as pd
 import pydantic
 import pytest
 from hypothesis import given, strategies
@@ -136,6 +137,40 @@ class Sample(msgspec.Struct):
     levels: list[float | None]
 
 
+class Note(pydantic.BaseModel):
+    details: dict[Any, Any] = {}
+    place: str | Path = ""
+    score: Annotated[float, pydantic.PlainSerializer(lambda value: round(value, 1))] = 0.0
+    cents: Annotated[int, pydantic.AfterValidator(lambda value: value * 100)] = 0
+
+
+@dataclass
+class Price:
+    cents: int
+
+    def __post_init__(self) -> None:
+        self.cents *= 100
+
+
+@dataclass
+class Job:
+    state: str = field(default="new", init=False)
+
+
+def started(job: Job) -> Job:
+    job.state = "running"
+    return job
+
+
+@dataclass
+class Groups(Page[set[T]]):
+    first: T
+
+
+class Box(msgspec.Struct, Generic[T]):
+    content: T
+
+
 Nested = list["Nested"]
 
 
@@ -170,6 +205,11 @@ ROUND_TRIPS: list[tuple[Any, Any, Any]] = [
     (Line | Gift, Gift(Decimal(1)), {"price": "1", "tags": [], "note": ""}),
     (Tree, Tree([Tree([])]), {"children": [{"children": [], "parent": None}], "parent": None}),
     (tuple[Page[date], Page[int]], (Page([date.min]), Page([1])), [{"items": ["0001-01-01"]}, {"items": [1]}]),
+    (Page[list[int]], Page([[1]]), {"items": [[1]]}),
+    (tuple[Page[Page[date]], Page[Page[str]]], (Page([Page([date.min])]), Page([Page(["a"])])), [{"items": [{"items": ["0001-01-01"]}]}, {"items": [{"items": ["a"]}]}]),
+    (Groups[date], Groups([{date.min}], date.min), {"items": [["0001-01-01"]], "first": "0001-01-01"}),
+    (Box[date], Box(date.min), {"content": "0001-01-01"}),
+    (Literal[1, True], 1, 1),
     (Point, Point(date.min), {"day": "0001-01-01", "size": 0}),
     (Filter, {"since": date.min}, {"since": "0001-01-01"}),
     (list[Customer], [Customer(since=NOON, homes=[Address(zip=1)])], [{"since": "2030-01-31T12:00:00Z", "homes": [{"zip": 1}]}]),
@@ -259,6 +299,20 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         ),
         (set[int] | list[int], [1, 1, 2], "changes it to {1, 2}, so put list[int] first"),
         (time, time(9, tzinfo=ZoneInfo("Europe/Berlin")), "would arrive without its zone"),
+        (float, 2**53 + 1, "would arrive as 9007199254740992.0"),
+        (datetime, pd.Timestamp(1), "would lose its nanoseconds"),
+        (timedelta, pd.Timedelta(1), "would lose its nanoseconds"),
+        (datetime, pd.NaT, "NaT is not a time"),
+        (list[str], pd.DataFrame({"a": [1]}), "expected list[str], got DataFrame"),
+        (Literal["red", Color.RED], Color.RED, "would arrive as 'red'"),
+        (Price, Price(2), "cents: 200 would arrive as 20000; the constructor of Price runs again"),
+        (Note, Note(cents=2), "cents: 200 would arrive as 20000; validators run again"),
+        (
+            Note,
+            Note(details={"at": date.min}),
+            "details['at']: datetime.date(1, 1, 1) would arrive as '0001-01-01'",
+        ),
+        (Note, Note(details={1: 2}), "annotate the type of the keys"),
         (np.int8, 300, "a value that fits in int8"),
     ],
 )
@@ -296,6 +350,7 @@ def test_wrong_json_is_refused_with_its_place(annotation: Any, wire: Any, compla
     [
         (complex, "complex cannot"),
         (Login, "asterisks"),
+        (Annotated[Exception, pydantic.Field()], "cannot use the annotation: PydanticSchema"),
     ],
 )
 def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str) -> None:
@@ -306,13 +361,8 @@ def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str)
 @pytest.mark.parametrize(
     ("annotation", "value", "arrived"),
     [
-        (str | Path, Path("a/b"), "a/b"),
-        (date | str, "2030-01-31", date(2030, 1, 31)),
         (bytes | str, "not base64!", "not base64!"),
-        (list[int] | set[int], {1}, [1]),
         (list[str] | list[bytes], [], []),
-        (Line, Refund(Decimal(1)), Line(Decimal(1))),
-        (Address, NewAddress(zip=1), Address(zip=1)),
         (Flat | Address, Flat(zip=1, floor=2), Flat(zip=1, floor=2)),
         (datetime, REPEATED_HOUR, datetime(2030, 10, 27, 1, 30, tzinfo=UTC)),
         (Reading, Reading(level=1, cache=float("inf")), Reading(level=1)),
@@ -323,6 +373,36 @@ def test_a_value_may_arrive_in_another_form_if_nothing_is_lost_by_accident(
 ) -> None:
     found = converter(annotation)
     assert found.load(found.dump(value)) == arrived
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "arrived", "warning"),
+    [
+        (str | Path, Path("a/b"), "a/b", "this Path arrives as str"),
+        (date | str, "2030-01-31", date(2030, 1, 31), "this str arrives as date"),
+        (list[int] | set[int], {1}, [1], "this set[int] arrives as list[int]"),
+        (int | Access, Access.READ, 1, "this Access arrives as int"),
+        (Line, Refund(Decimal(1)), Line(Decimal(1)), "this Refund arrives as Line"),
+        (Address, NewAddress(zip=1), Address(zip=1), "this NewAddress arrives as Address"),
+        (Note, Note(place=Path("a")), Note(place="a"), "Note.place: this PosixPath arrives as str"),
+        (Note, Note(score=1.26), Note(score=1.3), "Note.score arrives changed by a serializer"),
+        (Job, started(Job()), Job(), "Job.state has init=False, so it is not sent"),
+    ],
+)
+def test_a_change_that_the_declarations_ask_for_warns(
+    annotation: Any, value: Any, arrived: Any, warning: str
+) -> None:
+    found = converter(annotation)
+    with pytest.warns(UserWarning, match=re.escape(warning)) as caught:
+        assert found.load(found.dump(value)) == arrived
+    assert caught[0].filename == __file__
+
+
+def test_classes_of_one_name_keep_their_own_converters() -> None:
+    dated, texts = (make_dataclass("Item", [("value", cls)]) for cls in (date, str))
+    found = converter(tuple[Page[dated], Page[texts]])  # type: ignore[valid-type]
+    value = Page([dated(date.min)]), Page([texts("0001-01-01")])
+    assert found.load(found.dump(value)) == value
 
 
 def test_an_alias_that_contains_itself_is_named() -> None:

@@ -61,6 +61,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "typed": spec.typed,
         "calls": spec.calls_per_executor,
         "batches": sorted({socket.spec.task for socket in sockets if socket.spec.batch}),
+        "webhooks": sorted({socket.spec.task for socket in sockets if socket.spec.webhook}),
         "place": {
             "network": identity.network,
             "processor": spec.name,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
-from flowctl.model.calls.values import JSON, Value
+from flowctl.model.calls.values import JSON, Value, unmarked_value
 from flowctl.portable.references import MARK, whole_reference
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.calls.call_tables import body_value
@@ -17,6 +17,7 @@ from flowctl.text.formatting import harmless
 
 def write_result(control: Control, result: Value, flags: Flags) -> None:
     """Write a result: text, bytes, files, arrays and tables unmodified, JSON in the output format."""
+    result = unmarked_value(result)
     if flags.output in (OutputFormat.YAML, OutputFormat.JSON):
         show_document(body_value(whole_result(control, result)), flags)
     elif flags.output is OutputFormat.CSV:
@@ -38,10 +39,10 @@ def write_result(control: Control, result: Value, flags: Flags) -> None:
 def whole_result(control: Control, result: Value) -> Value:
     """Return a result with the stored values that it refers to."""
     if MARK not in result.body:
-        return result
+        return unmarked_value(result)
     from flowctl.services.values.payloads import self_contained  # its imports take time
 
-    return self_contained(control, result)
+    return unmarked_value(self_contained(control, result))
 
 
 def _write_stored(control: Control, result: Value) -> None:

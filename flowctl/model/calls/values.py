@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.errors import TooLarge
+from flowctl.portable.unset_marks import without_marks
 
 JSON = "application/json"
 TEXT = "text/plain"
@@ -49,3 +50,9 @@ def check_size(value: Value) -> None:
             f"a message of {size:,} bytes is over the limit of {MAX_SENT:,} ({MAX_SENT >> 20} MiB)",
             remedy="store the data elsewhere and send its location",
         )
+
+
+def unmarked_value(value: Value) -> Value:
+    """Return a result for readers without its models: JSON loses the marks of unset fields."""
+    body = without_marks(value.body) if value.content_type == JSON else value.body
+    return value if body is value.body else Value(body, value.content_type)

@@ -6,7 +6,7 @@ import json
 
 import msgspec
 
-from flowctl.model.calls.values import TEXT, Value
+from flowctl.model.calls.values import TEXT, Value, unmarked_value
 from flowctl.portable.references import Reference, references_in, substitute, whole_reference
 from flowctl.text.formatting import printable, size
 
@@ -56,6 +56,7 @@ def describe(reference: Reference) -> str:
 
 def with_descriptions(value: Value) -> Value:
     """Return a value to show: a reference is replaced by its description."""
+    value = unmarked_value(value)
     if not references_in(value.body):
         return value
     if whole := whole_reference(value.body):

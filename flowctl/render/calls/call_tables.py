@@ -22,6 +22,7 @@ from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
 from flowctl.portable.references import full_size
+from flowctl.portable.unset_marks import without_marks
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
 from flowctl.render.networks.flow_tables import properties
@@ -251,7 +252,7 @@ def body_value(value: Value) -> Any:
     if content_type in _JSON:
         try:
             is_deep = decoding.depth(body) > decoding.MAX_DEPTH
-            return body.decode() if is_deep else json.loads(body)
+            return body.decode() if is_deep else json.loads(without_marks(body))
         except ValueError:
             return body.decode(errors="replace")
     if content_type.startswith("text/"):

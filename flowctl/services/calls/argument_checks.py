@@ -20,10 +20,11 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.conversion import converter
-from flowctl.portable.record_types import check_names
+from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.references import MARK
 from flowctl.portable.scalar_types import Mismatch
 from flowctl.portable.signatures import arguments_of
+from flowctl.portable.unset_marks import without_marks
 from flowctl.recipe.syntax.json_schema import Contract
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
@@ -36,21 +37,28 @@ _FORMATS = {
     "uuid": UUID,
     "decimal": Decimal,
 }
+_CLOSED = '"additionalProperties":false'
+_OPEN = '"additionalProperties":true'
 
 
-def check(control: Control, socket: Socket, payloads: Sequence[Payload]) -> None:
-    """Raise `InvalidArguments` if payloads are not complete and valid calls of a typed socket."""
-    if not (problem := _problem(socket, payloads)):
+def check(
+    control: Control, socket: Socket, payloads: Sequence[Payload], *, is_delivery: bool = False
+) -> None:
+    """Raise `InvalidArguments` if payloads are not complete and valid calls of a typed socket.
+
+    The delivery to a webhook may have fields that the task does not declare.
+    """
+    if not (problem := _problem(socket, payloads, is_delivery)):
         return
     # The known function may be that of earlier code: it is cached, and only running workers report a new one.
     socket = control.store.flows.socket(socket.name, socket.network)
-    problem = _problem(socket, payloads)
+    problem = _problem(socket, payloads, is_delivery)
     if problem and not health.unserved_reason(control, socket.network, socket.processor):
         remedy = f"flowctl describe socket/{socket.name}"
         raise InvalidArguments(f"nothing was sent to {socket.name}: {problem}", remedy=remedy)
 
 
-def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
+def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> str:
     if not (socket.task and socket.task.result) or socket.spec.wait_all:
         return ""
     arguments = socket.task.arguments
@@ -62,9 +70,10 @@ def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
         needed, payloads = [], [item for item in payloads if item.argument]
     try:
         for values in _calls(arguments, payloads):
-            check_names(values, values if other else named, needed, "argument")
+            check_names(values, values if other or is_delivery else named, needed, "argument")
             for name, value in values.items():
-                contract = _contract((named.get(name) or other or arguments[0]).schema)
+                schema = argument.schema if (argument := named.get(name, other)) else "{}"
+                contract = _contract(schema.replace(_CLOSED, _OPEN) if is_delivery else schema)
                 if value is not ... and (found := contract.violations(value, name)):
                     return str(found[0]).removeprefix("/")
     except Mismatch as error:
@@ -76,7 +85,7 @@ def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
 
 def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterator[dict[str, Any]]:
     """Yield the arguments of each call; `...` stands for a value that is not JSON."""
-    values = [json.loads(item.body) if _is_json(item) else ... for item in payloads]
+    values = [json.loads(without_marks(item.body)) if _is_json(item) else ... for item in payloads]
     if payloads and all(item.argument for item in payloads):
         yield {item.argument: value for item, value in zip(payloads, values, strict=True)}
         return

@@ -9,7 +9,7 @@ import gzip
 import io
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from email.message import Message as MimeHeaders
 from email.parser import HeaderParser
 from email.utils import collapse_rfc2231_value
@@ -37,6 +37,7 @@ _NO_CHARSETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "und
 _XML_CHARSET = re.compile(rb"""<\?xml[^>]{0,200}?encoding\s*=\s*["']([\w.-]+)""")
 _FIELDS = re.compile(rb"""[^\s{\["'=\xef\xfe\xff\0][^=]*=""")
 """The beginning of a form. curl gives every body the type of forms, also JSON."""
+_ReadJson = Callable[[str | bytes], Payload]
 
 
 class UnsupportedType(InvalidInput):
@@ -81,7 +82,9 @@ def is_text_or_bytes(content_type: str) -> bool:
     return not (kind in ("", JSON, FORM, MULTIPART) or kind.endswith("+json"))
 
 
-def payload_of(body: bytes, content_type: str) -> Payload:
+def payload_of(
+    body: bytes, content_type: str, read_json: _ReadJson = calls.json_payload
+) -> Payload:
     """Return the value of a body.
 
     >>> payload_of(b"a=1&b=%C3%A4&a=2", FORM).body.decode(), payload_of(b"<a/>", "text/xml").body
@@ -100,7 +103,7 @@ def payload_of(body: bytes, content_type: str) -> Payload:
     if is_form(body, content_type):
         return _form(_fields(body, charset))
     if not is_text_or_bytes(content_type):
-        return _json(_text(body, charset) if charset and body else body or b"null")
+        return _json(_text(body, charset) if charset and body else body or b"null", read_json)
     if kind.endswith(("/xml", "+xml")):
         declared = _XML_CHARSET.match(body)
         return calls.text_payload(
@@ -139,10 +142,10 @@ def _text(content: bytes, charset: str) -> str:
     return text
 
 
-def _json(body: bytes | str) -> Payload:
+def _json(body: bytes | str, read_json: _ReadJson) -> Payload:
     """Return the payload of a JSON body; errors name no options of the command line."""
     try:
-        return calls.json_payload(body)
+        return read_json(body)
     except InvalidInput as error:
         if "--" not in error.remedy:
             raise

@@ -21,6 +21,7 @@ _CAUSES = (
     ("[^\\S \t\r\n]|[\u200b\u2060\ufeff]", "a non-standard space", "type a space"),
 )
 """Common mistakes in JSON, with remedies."""
+_ESCAPE = r"(?i)\\(?:ud[89ab]\w\w\\ud[c-f]\w\w|(?P<half>ud[89a-f][0-9a-f]{2})|.)"
 _REMEDY = """write text as '"text"', or add --text to call and send"""
 
 
@@ -42,8 +43,22 @@ def normalize(content: str | bytes) -> bytes:
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
         raise _not_json(f"{_place(text, error.pos)}: {reason}", remedy) from error
+    except UnicodeEncodeError as error:
+        half = ascii(error.object[error.start]).strip("'")
+        raise _not_json(f"{half} is half a character", "remove it, or complete it") from error
     except ValueError as error:
         raise _not_json(str(error)) from error
+
+
+def with_whole_characters(content: str | bytes) -> str | bytes:
+    r"""Return JSON text with U+FFFD for each half of a character, as JavaScript writes for a cut emoji.
+
+    >>> print(with_whole_characters(r'["\ud83d\ude00", "\ud83d", "\\ud83d"]'))
+    ["\ud83d\ude00", "\ufffd", "\\ud83d"]
+    """
+    if isinstance(content, bytes):
+        return str(with_whole_characters(content.decode("latin-1"))).encode("latin-1")
+    return re.sub(_ESCAPE, lambda found: r"\ufffd" if found["half"] else found[0], content)
 
 
 def refuse_deep(body: bytes) -> None:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import json
+import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
 
-from flowctl.errors import InvalidInput, Misconfigured, NotFound, Refused
+from flowctl.errors import InvalidInput, Misconfigured, NotFound, Refused, TooLarge
 from flowctl.model.calls import field_paths, webhook_signatures
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -20,9 +23,10 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
 from flowctl.portable.references import ids_in, references_in
 from flowctl.services.access.secret_keys import PrivateKeys
-from flowctl.services.calls import calls, http_bodies
+from flowctl.services.calls import calls, http_bodies, json_text
 from flowctl.services.control import Control
 
+_log = logging.getLogger(__name__)
 _DELIVERY_IDS = {
     Scheme.NONE: "idempotency-key",
     Scheme.GITHUB: "x-github-delivery",
@@ -42,11 +46,18 @@ class Verification(NamedTuple):
 
 
 class Delivery(NamedTuple):
-    """A request that makes a call."""
+    """A request that makes a call; senders `check` it first."""
 
     payload: Payload
     options: SendOptions
     ids: Sequence[CallId]
+
+    def check(self, control: Control, socket: Socket) -> None:
+        """Raise `InvalidArguments` if it does not match the annotations; further fields are ignored."""
+        if socket.task and socket.task.result:
+            from flowctl.services.calls import argument_checks  # its imports take time
+
+            argument_checks.check(control, socket, [self.payload], is_delivery=True)
 
 
 def find(control: Control, socket_id: str) -> Socket:
@@ -112,8 +123,10 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
         headers = webhook_signatures.with_standard_names(headers)
     source = webhook.delivery_id or _DELIVERY_IDS[scheme]
     value = raw = calls.bytes_payload(body)
-    if not webhook.raw or source.startswith(".") or scheme is Scheme.SLACK:
-        value = _value(scheme, body, headers.get("content-type", ""))
+    if not webhook.raw:
+        value = _value(socket, body, headers.get("content-type", ""))
+    elif source.startswith(".") or scheme is Scheme.SLACK:
+        value = _fields_of_raw(socket, body, headers.get("content-type", ""))
     if scheme is Scheme.SLACK and field_paths.find("type", value) == "url_verification":
         return Verification(str(field_paths.find("challenge", value) or ""))
     key = (
@@ -128,7 +141,7 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
             "a delivery cannot refer to stored values", remedy="send the value itself"
         )
     # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
-    return Delivery(payload, SendOptions(key=key), call_ids(socket.id, key, [0]))
+    return Delivery(payload, SendOptions(key=key, is_checked=True), call_ids(socket.id, key, [0]))
 
 
 def _webhook(socket: Socket) -> Webhook:
@@ -137,11 +150,32 @@ def _webhook(socket: Socket) -> Webhook:
     return socket.spec.webhook
 
 
-def _value(scheme: Scheme, body: bytes, content_type: str) -> Payload:
-    value = http_bodies.payload_of(body, content_type)
-    is_wrapped = scheme in (Scheme.GITHUB, Scheme.SLACK) and http_bodies.is_form(body, content_type)
+def _value(socket: Socket, body: bytes, content_type: str) -> Payload:
+    webhook = _webhook(socket)
+
+    def read_json(text: str | bytes) -> Payload:
+        whole = json_text.with_whole_characters(text)
+        if whole != text and not webhook.raw:
+            name = f"{socket.network}/{socket.name}"
+            _log.warning("webhook %s: half a character in a delivery became U+FFFD", name)
+        return calls.json_payload(whole)
+
+    value = http_bodies.payload_of(body, content_type, read_json)
+    is_form = http_bodies.is_form(body, content_type)
+    is_wrapped = is_form and webhook.signature in (Scheme.GITHUB, Scheme.SLACK)
     document = field_paths.find("payload", value) if is_wrapped else None
-    return calls.json_payload(document) if isinstance(document, str) else value
+    return read_json(document) if isinstance(document, str) else value
+
+
+def _fields_of_raw(socket: Socket, body: bytes, content_type: str) -> Payload:
+    """Return what can be read of a body that is passed on as bytes, to find its ID."""
+    with suppress(InvalidInput, TooLarge):
+        return _value(socket, body, content_type)
+    with suppress(InvalidInput, ValueError, RecursionError):  # such as a repeated key, or NaN
+        text = json_text.with_whole_characters(body.decode(errors="replace"))
+        value = json.loads(text, parse_constant=str, parse_float=str)
+        return calls.json_payload(json.dumps(value))
+    return calls.bytes_payload(body)
 
 
 def _with_headers(webhook: Webhook, value: Payload, headers: Headers) -> Payload:

@@ -14,7 +14,7 @@ from typing import Any
 from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
-from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value
+from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
 from flowctl.portable.references import (
     KEY,
@@ -24,7 +24,7 @@ from flowctl.portable.references import (
     references_in,
     whole_reference,
 )
-from flowctl.portable.value_files import FETCHED, ValueReader, ValueWriter
+from flowctl.portable.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
 from flowctl.portable.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.values import transfers
@@ -113,10 +113,10 @@ def _reader(control: Control | None) -> Iterator[ValueReader]:
             raise Malformed(f"the value cannot be read: {error}") from error
 
 
-def python_value(control: Control | None, body: bytes) -> Any:
+def python_value(control: Control | None, body: bytes, *, keeps_marks: bool = False) -> Any:
     """Return the value of JSON with references; a file is in a new temporary folder."""
     with _reader(control) as reader:
-        return reader.load(body)
+        return reader.load(body, keeps_marks=keeps_marks)
 
 
 def self_contained(control: Control, value: Value) -> Value:
@@ -151,9 +151,9 @@ def content(control: Control, value: Value) -> tuple[str, Iterator[bytes]]:
     A value that is one file, array or table is that file; any other is its `self_contained` form.
     """
     whole = whole_reference(value.body) if value.content_type == JSON else None
-    if whole is None or "inside" in whole or "items" in whole:
+    if whole is None or whole.keys() & {"inside", "items", HAS_MARKS}:
         plain = self_contained(control, value) if MARK in value.body else value
-        return plain.content_type, iter([plain.body])
+        return plain.content_type, iter([unmarked_value(plain).body])
     kind = FORMATS[whole["type"]].content_type if whole["type"] in FORMATS else JSON
     if not whole[KEY]:
         return kind, iter([base64.b64decode(whole["data"])])

@@ -96,3 +96,12 @@ def test_plain_functions_are_converted_only_on_request(
     bench = load(code, "f", "os.path:basename", typed=is_typed)
     assert bench.result("f", "2030-01-01") == [kind, 1]
     assert bench.result("os.path:basename", "a/b") == "b"
+
+
+@pytest.mark.parametrize("annotation", ["object()", "complex", "'Missing'", "'1 / 0'", "[int]"])
+def test_a_bad_annotation_fails_only_the_calls_of_its_task(load: Any, annotation: str) -> None:
+    code = f"def bad(x: {annotation}): ...\ndef good(x: int) -> int: return x"
+    bench = load(code, "bad", "good", typed=True)
+    failure = bench.failure("bad", 1)
+    assert (failure["type"], failure["message"][:10]) == ("annotation", "bad(): x: ")
+    assert bench.result("good", 1) == 1

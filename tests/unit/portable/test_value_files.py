@@ -9,6 +9,7 @@ import pickle
 from base64 import b64encode
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -20,10 +21,12 @@ import pyarrow as pa
 import pytest
 
 from agentd.runtime import values as runtime_values
+from flowctl import FileCopy
 from flowctl.model.calls.field_paths import find
 from flowctl.model.calls.values import Value
 from flowctl.portable import references
 from flowctl.portable.conversion import converter
+from flowctl.portable.pandas_cells import untag
 from flowctl.portable.references import LARGE, full_size, ids_in, split_list
 from flowctl.portable.scalar_types import Mismatch
 from flowctl.portable.value_files import WRITTEN, ValueReader, ValueWriter
@@ -141,6 +144,28 @@ def test_nested_cells_return_as_they_were(folder: Folder) -> None:
     assert (found.dtypes.tolist(), found.attrs) == (frame.dtypes.tolist(), frame.attrs)
 
 
+def test_cells_in_the_forms_of_earlier_releases_are_read() -> None:
+    cells = untag(
+        [
+            {"$datetime": "2030-01-01 00:00:00+00:00"},
+            {"$Timestamp": "2030-01-01 00:00:00"},
+            {"$Timedelta": "1 days 00:00:00"},
+            {"$time": "00:00:00"},
+            {"$ndarray": [[[1], [2]], "|i1"]},
+        ]
+    )
+    moment = datetime(2030, 1, 1, tzinfo=UTC)
+    assert cells[:4] == [moment, pd.Timestamp("2030"), pd.Timedelta(days=1), moment.time()]
+    np.testing.assert_array_equal(cells[4], np.array([[1], [2]], "int8"), strict=True)
+
+
+def test_a_subclass_warns_that_it_arrives_as_its_base(folder: Folder) -> None:
+    with pytest.warns(UserWarning, match="this recarray arrives as a plain ndarray"):
+        folder.dump(np.zeros(1, "i4,f8").view(np.recarray))
+    with pytest.warns(UserWarning, match="a HTTPStatus in a table arrives as int"):
+        assert folder.trip(pd.Series([HTTPStatus.OK, "a"])).tolist() == [200, "a"]
+
+
 @pytest.mark.parametrize("index", [None, pd.Index(["a", "b"], name="key")])
 def test_pyarrow_and_flowctl_read_the_frames_of_each_other(folder: Folder, index: Any) -> None:
     frame = pd.DataFrame({"n": pd.array([1, None]), "kind": pd.Categorical(["a", "b"])}, index)
@@ -197,7 +222,7 @@ def test_paths_and_open_files(folder: Folder, tmp_path: Path, size: int) -> None
     (path := tmp_path / "a b.txt").write_bytes(content := b"\r\n" * size)
     with path.open("rb") as binary:
         binary.read(1)
-        copy, rest, text = folder.trip([path, binary, io.StringIO("ü" * size)])
+        copy, rest, text = folder.trip([FileCopy(path), binary, io.StringIO("ü" * size)])
     assert (copy.name, copy.read_bytes()) == (path.name, content)
     assert (rest.read(), text.read()) == (content[1:], "ü" * size)
     folder.reader.close()
@@ -234,6 +259,7 @@ def test_the_name_of_a_file_cannot_leave_its_folder(folder: Folder, tmp_path: Pa
         (pd.DataFrame({"a": [object()]}), "column 'a': .* would need pickle"),
         (pd.DataFrame({"a": [1j]}), "column 'a'"),
         (pl.DataFrame({"a": pl.Series([object()], dtype=pl.Object)}), "column 'a'"),
+        (pd.DataFrame({"a": pd.arrays.SparseArray([1])}), "column 'a'"),
         (Path("/"), "is not a file"),
         ({1}, "set is not JSON serializable"),
         (float("nan"), "Out of range"),

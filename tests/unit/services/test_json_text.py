@@ -28,7 +28,7 @@ def test_the_encoding_is_that_of_the_bytes(encoding: str) -> None:
         ("[1, NaN]", "NaN is not valid JSON", "write text as"),
         ("tea", "column 1: expecting value", "--text"),
         ('[{"a": 1},', "column 11: the value is not complete", "each value on one line"),
-        ('"\\ud800"', "surrogates not allowed", ""),
+        ('"\\ud800"', "is half a character", "remove it"),
         (b'\n"caf\xe9"', 'line 2, column 5: the byte 0xE9 ("é" in Windows-1252)', "--bytes"),
     ],
 )

@@ -1,0 +1,1 @@
+"""The parts of `conversion` for classes with fields: their converters, schemas and checks."""

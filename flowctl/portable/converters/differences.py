@@ -1,0 +1,96 @@
+"""Compares a value that is sent with what its receiver would construct."""
+
+from __future__ import annotations
+
+import collections
+from collections.abc import Iterator
+from datetime import datetime, timezone
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+SEQUENCES = (list, tuple, collections.deque)
+
+
+class Difference(NamedTuple):
+    """A part of a value that would not arrive as it is."""
+
+    path: str
+    sent: Any
+    arrived: Any
+    field: Any
+    """The declaration of the innermost field of pydantic around it, or None."""
+
+
+@lru_cache(maxsize=1024)  # pydantic is slow to find that an attribute is missing
+def model_fields(cls: type) -> dict[str, Any]:
+    """Return the fields of a model of pydantic 2 or 1 by name; none for other classes."""
+    fields = getattr(cls, "__fields__" if hasattr(cls, "__config__") else "model_fields", {})
+    return fields if isinstance(fields, dict) else {}
+
+
+@lru_cache(maxsize=1024)
+def field_names(cls: type) -> tuple[str, ...]:
+    """Return the names of the fields of a dataclass, or of a model of pydantic or msgspec."""
+    own = getattr(cls, "__dataclass_fields__", ()) or getattr(cls, "__struct_fields__", ())
+    return (*own, *model_fields(cls))
+
+
+def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> Iterator[Difference]:
+    """Yield the innermost parts that differ, and each object of a subclass.
+
+    A tuple equals a list with its items. Fields that a model excludes are not compared.
+    """
+    if is_equal(sent, arrived):
+        return
+    own = _parts(sent)
+    theirs = _parts(arrived)
+    are_sequences = isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES)
+    are_alike = are_sequences or isinstance(sent, type(arrived))
+    if own is None or theirs is None or not are_alike or own.keys() != theirs.keys():
+        yield Difference(path, sent, arrived, field)
+        return
+    if type(sent) is not type(arrived) and field_names(type(arrived)):
+        yield Difference(path, sent, arrived, field)
+    fields = model_fields(type(sent))
+    for step, part in own.items():
+        yield from differences(part, theirs[step], path + step, fields.get(step[1:], field))
+
+
+def is_equal(sent: Any, arrived: Any) -> bool:
+    """Return whether values are equal; those of one class that cannot be compared count as equal."""
+    if isinstance(sent, datetime) and isinstance(arrived, datetime) and sent != arrived:
+        # In a repeated hour, times of different zones are never equal.
+        are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
+        return are_aware and sent.astimezone(timezone.utc) == arrived.astimezone(timezone.utc)
+    try:
+        if sent == arrived:
+            return True
+        is_nan = sent != sent and arrived != arrived
+    except (ValueError, TypeError, ArithmeticError):  # arrays have no truth value
+        return _are_opaque(sent, arrived)
+    has_equality = any("__eq__" in vars(cls) for cls in type(sent).__mro__[:-1])
+    return _are_opaque(sent, arrived) and (is_nan or not has_equality)
+
+
+def _are_opaque(sent: Any, arrived: Any) -> bool:
+    return type(sent) is type(arrived) and _parts(sent) is None
+
+
+def _parts(value: Any) -> dict[str, Any] | None:
+    """Return the items or fields of a value by their step in a path; None if it has no parts."""
+    if isinstance(value, (dict, *SEQUENCES)):
+        items = value.items() if isinstance(value, dict) else enumerate(value)
+        return {f"[{key!r}]": item for key, item in items}
+    names = field_names(type(value))
+    if not names:
+        return None
+    kept = [name for name in names if _is_sent(type(value), name)]
+    parts = {f".{name}": getattr(value, name, None) for name in kept}
+    extra = getattr(value, "__pydantic_extra__", None) or {}
+    return {**parts, **{f".{name}": item for name, item in extra.items()}}
+
+
+def _is_sent(cls: type, name: str) -> bool:
+    if field := model_fields(cls).get(name):
+        return not getattr(getattr(field, "field_info", field), "exclude", False)
+    return getattr(getattr(cls, "__dataclass_fields__", {}).get(name), "init", True)

@@ -1,0 +1,203 @@
+"""Converters of the types of pydantic and msgspec. The library writes and checks a value; what it would change is refused."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import reprlib
+import sys
+import typing
+from importlib import import_module
+from typing import Any, Callable, NamedTuple
+
+from flowctl.portable.converters import unset_fields
+from flowctl.portable.converters.definitions import merge_definitions
+from flowctl.portable.converters.differences import Difference, differences, field_names
+from flowctl.portable.converters.record_types import check_subclass
+from flowctl.portable.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.unset_marks import UNSET, unmarked
+
+_JSON_TYPES = (dict, list, str, int, float, type(None))
+
+
+class _Codec(NamedTuple):
+    """The functions of a library for one type; they raise its errors."""
+
+    dump: Callable[[Any], Any]
+    load: Callable[[Any], Any]
+    schema: Callable[[], Any]
+    validate: Callable[[Any], Any] = lambda value: value
+    """Returns the value that is to arrive."""
+
+
+def model(cls: Any, hint: Any) -> Converter | None:
+    """Return the converter of a class of pydantic or msgspec; `hint` has its type arguments, if any."""
+    packages = {base.__module__.partition(".")[0] for base in getattr(cls, "__mro__", ())}
+    if packages & {"pydantic", "pydantic_core"} or hasattr(cls, "__pydantic_validator__"):
+        return _library(hint, _pydantic_1(cls) if hasattr(cls, "__config__") else _pydantic(hint))
+    return _library(hint, _msgspec(hint)) if "msgspec" in packages else None
+
+
+def constrained(hint: Any) -> Converter | None:
+    """Return the converter of an `Annotated` type with constraints of pydantic or msgspec."""
+    packages = {type(extra).__module__.partition(".")[0] for extra in hint.__metadata__}
+    if "pydantic" in packages or ("annotated_types" in packages and "pydantic" in sys.modules):
+        is_version_2 = hasattr(import_module("pydantic"), "TypeAdapter")
+        return _library(hint, _pydantic(hint)) if is_version_2 else None
+    return _library(hint, _msgspec(hint)) if "msgspec" in packages else None
+
+
+def _library(hint: Any, codec: _Codec) -> Converter:
+    """Return a converter from the functions of a library, with its errors and definitions as ours."""
+    name = getattr(getattr(hint, "__origin__", hint), "__name__", "value")
+    is_class = isinstance(hint, type) and typing.get_origin(hint) is None
+
+    def load(value: Any) -> Any:
+        return _run(codec.load, value)
+
+    def dump(value: Any) -> Any:
+        if is_class and type(value) is not hint:
+            check_subclass(value, hint)
+        value = _run(codec.validate, value)
+        written = _run(codec.dump, value)
+        arrived = load(written)  # models can be constructed and changed without their checks
+        if found := list(differences(value, arrived)):
+            is_stable = unmarked(_run(codec.dump, arrived)) == unmarked(written)
+            for difference in found:
+                _check(difference, is_stable=is_stable)
+            for difference in found:
+                _warn(name, difference)
+        return written
+
+    return Converter(name, dump, load, lambda defs: merge_definitions(_schema(codec.schema), defs))
+
+
+def _schema(make: Callable[[], Any]) -> Any:
+    try:
+        return make()
+    except Exception:  # a type with a serializer of its own may have none
+        return {}
+
+
+def _run(function: Callable[[Any], Any], value: Any) -> Any:
+    try:
+        return function(value)
+    except Exception as error:
+        raise _mismatch(error) from None
+
+
+def _check(difference: Difference, *, is_stable: bool) -> None:
+    """Refuse a difference, unless the declarations of the model ask for it.
+
+    A value `is_stable` if sending what has arrived would change nothing more.
+    """
+    path, sent, arrived, field = difference
+    if isinstance(sent, float) and not math.isfinite(sent):
+        raise expected("a finite number", sent).inside(path)
+    cls = type(arrived)
+    if type(sent) is not cls and isinstance(sent, cls) and field_names(cls):
+        try:
+            check_subclass(sent, cls)
+        except Mismatch as error:
+            raise error.inside(path) from None
+        return
+    if _has_two_names(field) and not is_stable:
+        reason = "the model writes it under a name that it does not read"
+        raise Mismatch(
+            f"would arrive as its default, because {reason}; give it one `alias` for both", path
+        )
+    change = f"{reprlib.repr(sent)} would arrive as {reprlib.repr(arrived)}"
+    if not is_stable:
+        raise Mismatch(
+            f"{change}; validators run again, and must leave their result as it is", path
+        )
+    is_declared = type(sent) is cls or _names(getattr(field, "annotation", None), type(sent))
+    if isinstance(sent, dict) and isinstance(arrived, dict):
+        raise Mismatch(f"{change}; annotate the type of the keys", path)
+    if isinstance(arrived, _JSON_TYPES) and not is_declared:
+        raise Mismatch(f"{change}; annotate the field with its type", path)
+
+
+def _warn(name: str, difference: Difference) -> None:
+    place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
+    own = type(difference.sent).__name__
+    other = type(difference.arrived).__name__
+    if own == other:
+        warn_sender(f"{place} arrives changed by a serializer or validator of the model")
+    else:
+        warn_sender(f"{place}: this {own} arrives as {other}; annotate it with its own type only")
+
+
+def _has_two_names(field: Any) -> bool:
+    return getattr(field, "validation_alias", None) != getattr(field, "serialization_alias", None)
+
+
+def _names(annotation: Any, cls: type) -> bool:
+    """Return whether an annotation names a class or one of its bases, as a member of a union does."""
+    origin = typing.get_origin(annotation) or annotation
+    if origin not in (Any, object) and origin in cls.__mro__:
+        return True
+    return any(_names(part, cls) for part in typing.get_args(annotation))
+
+
+def _mismatch(error: Any) -> Mismatch:
+    if callable(getattr(error, "errors", None)):
+        first = error.errors()[0]
+        steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in first["loc"])
+        return Mismatch(first["msg"], "".join(steps))
+    reason, _, place = str(error).partition(" - at `$")
+    return Mismatch(reason, place.rstrip("`"))
+
+
+def _pydantic(hint: Any) -> _Codec:
+    adapter = import_module("pydantic").TypeAdapter(hint)
+
+    def write(value: Any) -> Any:
+        return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
+
+    codec = _with_unset_fields(write, adapter.validate_json, adapter.json_schema)
+    return codec if isinstance(hint, type) else codec._replace(validate=adapter.validate_python)
+
+
+def _pydantic_1(cls: Any) -> _Codec:
+    def schema() -> Any:
+        return json.loads(cls.schema_json())
+
+    return _with_unset_fields(lambda value: value.json(by_alias=True), cls.parse_raw, schema)
+
+
+def _with_unset_fields(
+    write: Callable[[Any], Any], read: Callable[[str], Any], schema: Callable[[], Any]
+) -> _Codec:
+    """Return the codec for the functions of pydantic that write and read JSON text."""
+    if '"format": "password"' in json.dumps(_schema(schema)):
+        raise Mismatch(
+            "pydantic would send a secret as asterisks; put it in `env` of the processor"
+        )
+
+    def dump(value: Any) -> Any:
+        written = json.loads(write(value))
+        unset_fields.add_marks(value, written)
+        return written
+
+    def load(written: Any) -> Any:
+        text = json.dumps(written)
+        if UNSET not in text:
+            return read(text)
+        value = read(json.dumps(unset_fields.as_given(written)))
+        unset_fields.restore(value, written)
+        return value
+
+    return _Codec(dump, load, schema)
+
+
+def _msgspec(hint: Any) -> _Codec:
+    library = import_module("msgspec.json")
+    decoder = library.Decoder(hint)
+    return _Codec(
+        lambda value: json.loads(library.encode(value)),
+        lambda value: decoder.decode(json.dumps(unmarked(value))),
+        lambda: library.schema(hint),
+    )

@@ -1,0 +1,212 @@
+"""Converters of classes with fields: dataclasses, named tuples and typed dicts."""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+import json
+import reprlib
+import sys
+import typing
+from collections.abc import Collection
+from functools import partial
+from typing import Any, Callable
+
+from flowctl.portable.converters import unknown_fields
+from flowctl.portable.converters.differences import differences, field_names
+from flowctl.portable.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.unset_marks import UNSET
+
+_EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
+_CompileField = Callable[[str, Any], Converter]
+"""Returns the converter of a field, given its name and its annotation."""
+
+
+def hints(owner: Any, names: dict[str, Any] | None = None) -> dict[str, Any]:
+    """Return the evaluated annotations of a class, or of another object among the names of a module."""
+    try:
+        return typing.get_type_hints(owner, names, **_EXTRAS)
+    except NameError as error:
+        remedy = "import it at the top level of the module, not under TYPE_CHECKING"
+        raise Mismatch(f"cannot evaluate the annotation: {error}; {remedy}") from None
+    except Exception as error:  # an annotation is any expression
+        raise Mismatch(f"cannot evaluate the annotation: {error}") from None
+
+
+def record(cls: Any, compile_field: _CompileField) -> Converter:
+    """Return the converter of a class with fields; raises `Mismatch` for other types."""
+    if dataclasses.is_dataclass(cls):
+        own = [field for field in dataclasses.fields(cls) if field.init]
+        missing = dataclasses.MISSING
+        required = [f.name for f in own if f.default is missing and f.default_factory is missing]
+        return _Record(cls, [field.name for field in own], required, compile_field).converter()
+    if hasattr(cls, "_field_defaults"):
+        required = [name for name in cls._fields if name not in cls._field_defaults]
+        return _Record(cls, cls._fields, required, compile_field).converter()
+    if hasattr(cls, "__total__"):
+        return _Record(
+            cls, list(cls.__annotations__), _required_keys(cls), compile_field
+        ).converter()
+    raise Mismatch(
+        f"{getattr(cls, '__name__', cls)} cannot be sent as JSON; use a dataclass, "
+        "a model of pydantic or msgspec, or send an ID or a path instead"
+    )
+
+
+def check_names(given: Collection[str], known: Collection[str], needed: Any, word: str) -> None:
+    """Refuse unknown names, then missing ones; `word` is `field` or `argument`."""
+    for name in given:
+        if name not in known:
+            near = difflib.get_close_matches(str(name), list(known), 1)
+            hint = (
+                f'did you mean "{near[0]}"?' if near else f"expected {', '.join(known) or 'none'}"
+            )
+            raise Mismatch(f'unknown {word} "{name}"; {hint}')
+    if missing := [f'"{name}"' for name in needed if name not in given]:
+        raise Mismatch(f"missing {word}{'s' * (len(missing) > 1)} {', '.join(missing)}")
+
+
+def _required_keys(cls: Any) -> list[str]:
+    """Return the required keys of a TypedDict, whose own list ignores annotations that are text."""
+    required = getattr(cls, "__required_keys__", cls.__annotations__ if cls.__total__ else ())
+    marks = {key: getattr(typing.get_origin(hint), "_name", "") for key, hint in hints(cls).items()}
+    return [
+        key
+        for key, mark in marks.items()
+        if mark == "Required" or (key in required and mark != "NotRequired")
+    ]
+
+
+class _Record:
+    """Converts the instances of one class."""
+
+    def __init__(
+        self, cls: Any, names: list[str], required: list[str], compile_field: _CompileField
+    ) -> None:
+        annotations = hints(cls)
+        own = {name: annotations.get(name, Any) for name in names}
+        self._cls = cls
+        self._required = required
+        self._parts = convert_each(own, {name: partial(compile_field, name) for name in names})
+        self._dumps = {name: part.dump for name, part in self._parts.items()}
+        self._loads = {name: part.load for name, part in self._parts.items()}
+        self._is_dict = issubclass(cls, dict)
+        self._may_change = _may_change(cls)
+
+    def converter(self) -> Converter:
+        return Converter(self._cls.__name__, self._dump, self._load, self._schema)
+
+    def _dump(self, value: Any) -> dict[str, Any]:
+        cls = self._cls
+        if self._is_dict:
+            return self._convert(value, self._dumps)
+        if type(value) is not cls:
+            check_subclass(value, cls)
+        written = self._convert({name: getattr(value, name) for name in self._dumps}, self._dumps)
+        if self._may_change:
+            _check_construction(value, cls, written, self._read)
+        if type(value) is not cls:
+            own = type(value).__name__
+            warn_sender(f"this {own} arrives as {cls.__name__}, which its annotation names")
+        return written
+
+    def _load(self, values: Any) -> Any:
+        return _construct(self._cls, self._read(values))
+
+    def _read(self, values: Any) -> dict[str, Any]:
+        if isinstance(values, dict) and values.keys() != self._loads.keys():
+            values = {name: value for name, value in values.items() if name != UNSET}
+            values = unknown_fields.known_only(values, self._loads)
+        return self._convert(values, self._loads)
+
+    def _convert(self, values: Any, steps: dict[str, Any]) -> dict[str, Any]:
+        if not isinstance(values, dict):
+            raise expected(f"an object with the fields of {self._cls.__name__}", values)
+        if values.keys() != steps.keys():
+            check_names(values, steps, self._required, "field")
+        return convert_each(values, steps)
+
+    def _schema(self, definitions: dict[str, Any]) -> dict[str, Any]:
+        properties = {name: part.schema(definitions) for name, part in self._parts.items()}
+        return {"title": self._cls.__name__, **object_schema(properties, self._required)}
+
+
+def convert_each(values: dict[str, Any], steps: Any) -> dict[str, Any]:
+    """Return the values of an object, each converted by the function that `steps` has for its name."""
+    found, name = {}, ""
+    try:
+        for name, value in values.items():
+            found[name] = steps[name](value)
+    except Mismatch as error:
+        raise error.inside(f".{name}") from None
+    return found
+
+
+def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, Any]:
+    """Return the schema of an object that has only these properties."""
+    closed = {"required": required, "additionalProperties": False}
+    return {"type": "object", "properties": properties, **closed}
+
+
+def check_subclass(value: Any, cls: Any) -> None:
+    """Refuse a value that is of another class, or that would lose something as an instance of this one."""
+    if not isinstance(value, cls):
+        raise expected(cls.__name__, value)
+    own, base, known = type(value).__name__, cls.__name__, field_names(cls)
+    if lost := [name for name in field_names(type(value)) if name not in known]:
+        # Models ignore unknown fields, so the base class would take the JSON of both.
+        union = f"{base} | {own}" if dataclasses.is_dataclass(cls) else f"{own} | {base}"
+        raise Mismatch(f'{own} would arrive as {base}, without "{lost[0]}"; annotate it as {union}')
+    added = (name for sub in type(value).__mro__ if sub not in cls.__mro__ for name in vars(sub))
+    for name in added:
+        is_own = not name.startswith(("_", "model_")) and name not in (*known, "Config")
+        if is_own and hasattr(cls, name):
+            raise Mismatch(
+                f'{own} would arrive as {base}, with another "{name}"; annotate it as '
+                f'{base} | {own}, and give each a field such as kind: Literal["..."]'
+            )
+
+
+def _may_change(cls: Any) -> bool:
+    """Return whether a dataclass may differ from one that is constructed of its fields."""
+    if not dataclasses.is_dataclass(cls):
+        return False
+    code = getattr(cls.__init__, "__code__", None)  # type: ignore[misc]
+    is_generated = code is not None and code.co_filename == "<string>"
+    has_own_code = hasattr(cls, "__post_init__") or not is_generated
+    return has_own_code or not all(field.init for field in dataclasses.fields(cls))
+
+
+def _check_construction(
+    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
+) -> None:
+    """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
+    try:
+        text = json.dumps(written)
+    except TypeError:  # the constructor would get the arrays and files of the sender, not copies
+        return
+    arrived = _construct(cls, read(json.loads(text)))
+    for field in dataclasses.fields(cls):
+        own = getattr(value, field.name, None)
+        theirs = getattr(arrived, field.name, None)
+        if not any(differences(own, theirs)):
+            continue
+        if field.init and any(differences(read(json.loads(text))[field.name], theirs)):
+            raise Mismatch(
+                f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}; the constructor of "
+                f"{cls.__name__} runs again, and must leave its result as it is",
+                f".{field.name}",
+            )
+        if not field.init and field.compare:
+            warn_sender(
+                f"{cls.__name__}.{field.name} has init=False, so it is not sent and arrives with "
+                "another value; remove init=False, or add compare=False if that is intended"
+            )
+
+
+def _construct(cls: Any, fields: dict[str, Any]) -> Any:
+    try:
+        return cls(**fields)
+    except (TypeError, ValueError) as error:  # of its own checks
+        raise Mismatch(f"invalid {cls.__name__}: {error}") from None

@@ -1,0 +1,93 @@
+"""Writes which fields of pydantic models were never set into their JSON, and restores that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from flowctl.portable.converters.differences import SEQUENCES, field_names, is_equal, model_fields
+from flowctl.portable.unset_marks import DEFAULT, GENERATED, UNSET
+
+
+def add_marks(value: Any, written: Any) -> None:
+    """Add a mark to the JSON object of each model in a value that has unset fields."""
+    for model, members in _models(value, written):
+        given = _fields_set(model)
+        unset = {
+            _key(name, field): DEFAULT if _is_default(getattr(model, name), field) else GENERATED
+            for name, field in model_fields(type(model)).items()
+            if name not in given and _key(name, field) in members
+        }
+        if unset:
+            members[UNSET] = unset
+
+
+def as_given(written: Any) -> Any:
+    """Return JSON values without marks, and without the defaults: validators never saw these."""
+    if type(written) is list:
+        return [as_given(item) for item in written]
+    if type(written) is not dict:
+        return written
+    unset = _unset(written)
+    return {
+        key: as_given(item)
+        for key, item in written.items()
+        if key != UNSET and unset.get(key) != DEFAULT
+    }
+
+
+def restore(value: Any, written: Any) -> None:
+    """Make the fields unset that the JSON of a value marks."""
+    for model, members in _models(value, written):
+        unset = _unset(members)
+        for name, field in model_fields(type(model)).items():
+            if _key(name, field) in unset:
+                _fields_set(model).discard(name)
+
+
+def _unset(members: dict[str, Any]) -> dict[str, Any]:
+    mark = members.get(UNSET)
+    return mark if type(mark) is dict else {}
+
+
+def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
+    """Yield each model in a value with its JSON object, the inner ones first."""
+    if type(written) not in (dict, list):
+        return
+    if "root" in model_fields(type(value)) and getattr(value, "__pydantic_root_model__", False):
+        yield from _models(value.root, written)
+        return
+    for part, written_part in _pairs(value, written):
+        yield from _models(part, written_part)
+    if type(written) is dict and model_fields(type(value)):
+        yield value, written
+
+
+def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
+    """Return the parts of a value with their JSON; none if a serializer gave it another shape."""
+    if type(written) is list:
+        is_alike = isinstance(value, SEQUENCES) and len(value) == len(written)
+        return list(zip(value, written)) if is_alike else []
+    if isinstance(value, dict):
+        if value.keys() == written.keys():
+            return [(item, written[key]) for key, item in value.items()]
+        return list(zip(value.values(), written.values())) if len(value) == len(written) else []
+    fields = model_fields(type(value))
+    keys = {name: _key(name, fields.get(name)) for name in field_names(type(value))}
+    return [(getattr(value, name, None), written.get(key)) for name, key in keys.items()]
+
+
+def _fields_set(model: Any) -> set[str]:
+    given: set[str] | None = getattr(model, "model_fields_set", None)
+    return model.__fields_set__ if given is None else given  # the former is that of pydantic 1
+
+
+def _key(name: str, field: Any) -> str:
+    return getattr(field, "serialization_alias", None) or getattr(field, "alias", None) or name
+
+
+def _is_default(value: Any, field: Any) -> bool:
+    if field.default_factory is not None or type(value) is not type(field.default):
+        return False
+    has_parts = bool(field_names(type(value)))  # an equal model may have other fields set
+    return not has_parts and is_equal(value, field.default)

@@ -1,0 +1,27 @@
+"""`FileCopy`: a path that stands for the content of its file, where a `Path` stands for a name."""
+
+from __future__ import annotations
+
+from pathlib import Path, PurePath
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    _LocalPath = Path
+else:
+    _LocalPath = type(Path())  # before Python 3.12, `Path` itself cannot have subclasses
+
+CALL_FOLDER_SUFFIX = ".flowctl-call"
+"""Ends the name of a folder with the copy of a file, which is deleted when its call ends."""
+
+
+class FileCopy(_LocalPath):
+    """The path of a file whose content is sent; the receiver gets a private copy with the same name.
+
+    Use it as a value, `shrink.send(FileCopy("photo.tiff"))`, or as the annotation of a task.
+    """
+
+
+def is_file_of_call(path: PurePath) -> bool:
+    """Return whether a path is a file that ends with the running call, so that its name is of no use."""
+    is_in_folder = any(part.endswith(CALL_FOLDER_SUFFIX) for part in path.parts)
+    return is_in_folder and Path(path).is_file()

@@ -1,0 +1,177 @@
+"""What arrives in a `LocalFlow`: unset fields, files, and deliveries to webhooks."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from uuid import UUID, uuid4
+
+import numpy as np
+import pydantic
+import pydantic.v1
+import pytest
+
+from flowctl import App, CallFailed, FileCopy, LocalFlow
+from flowctl.portable.conversion import converter
+
+app = App("arrivals")
+
+
+class Home(pydantic.BaseModel, extra="forbid"):
+    city: str = "Rome"
+    zip_code: str | None = pydantic.Field(default=None, alias="zip")
+
+
+class Patch(pydantic.BaseModel):
+    id: UUID = pydantic.Field(default_factory=uuid4)
+    name: str | None = None
+    email: str | None = None
+    homes: list[Home] = []
+
+
+@app.task
+def forward(patch: Patch) -> Patch:
+    return patch
+
+
+@app.task
+def changes(patch: Patch) -> dict[str, Any]:
+    return patch.model_dump(exclude_unset=True)
+
+
+@app.task
+def keys(patch) -> list[list[str]]:  # type: ignore[no-untyped-def]
+    return [list(patch), list(patch["homes"][0])]
+
+
+app.plug(forward, changes)
+app.plug(forward, keys)
+
+
+@pytest.mark.parametrize("name", ["Ann", "A" * 2**21], ids=["small", "stored"])
+def test_unset_fields_stay_unset_and_other_readers_get_all_fields(name: str) -> None:
+    patch = Patch(name=name, homes=[Home(zip=None)])
+    with LocalFlow() as flow:
+        result = forward.call(patch)
+        assert (result, result.model_fields_set) == (patch, {"name", "homes"})
+        assert flow.results(changes) == [{"name": name, "homes": [{"zip_code": None}]}]
+        assert flow.results(keys) == [[["id", "name", "email", "homes"], ["city", "zip"]]]
+        assert flow.results("tasks.forward") == [patch.model_dump(mode="json", by_alias=True)]
+
+
+def test_validators_see_the_unset_fields_as_those_of_the_sender_did() -> None:
+    class OneOf(pydantic.BaseModel):
+        name: str = None  # type: ignore[assignment]
+        email: str = None  # type: ignore[assignment]
+
+        @pydantic.model_validator(mode="after")
+        def has_one(self) -> OneOf:
+            assert len(self.model_fields_set) == 1
+            return self
+
+    found = converter(OneOf)
+    assert found.load(found.dump(OneOf(name="Ann"))).model_fields_set == {"name"}
+
+
+def test_unset_fields_of_pydantic_1_stay_unset() -> None:
+    cls = pydantic.v1.create_model("Old", name=(str, None), id=(int, 7))
+    found = converter(cls)
+    assert found.load(found.dump(cls(name="Ann"))).dict(exclude_unset=True) == {"name": "Ann"}
+
+
+@app.task
+def name_of(path: Path) -> str:
+    return str(path)
+
+
+@app.task
+def shout(path: FileCopy) -> Path:
+    path.write_text(path.read_text().upper())
+    return path
+
+
+@app.task
+def read(path) -> str:  # type: ignore[no-untyped-def]
+    return str(path.read_text())
+
+
+def test_a_path_is_a_name_and_a_file_copy_is_content(tmp_path: Path) -> None:
+    (file := tmp_path / "a.txt").write_text("hi")
+    with LocalFlow():
+        assert name_of.call(file) == str(file)
+        assert read.call(FileCopy(file)) == "hi"
+        result = shout.call(FileCopy(file))  # its name would be that of a deleted file
+        assert (result.name, result.read_text(), file.read_text()) == ("a.txt", "HI", "hi")
+        result.unlink()
+        result.parent.rmdir()
+        with pytest.raises(TypeError, match="only the name of this FileCopy"):
+            name_of.send(FileCopy(file))
+        with pytest.warns(UserWarning, match=r"Write flowctl\.FileCopy\(path\)") as caught:
+            assert read.call(file) == "hi"
+        assert caught[0].filename == __file__
+
+
+@dataclass
+class Ping:
+    id: int
+
+
+@dataclass
+class Payment:
+    id: int
+    payer: Ping
+
+
+@app.task(webhook=True)
+def event(body: Ping | Payment) -> str:
+    return repr(body)
+
+
+@app.task(webhook=True)
+def spread(id: int, text: str) -> str:  # noqa: A002
+    return f"{id} {text}"
+
+
+@app.task(webhook={"raw": True, "delivery_id": ".id"})
+def raw(body: bytes) -> bytes:
+    return body
+
+
+def delivered(flow: LocalFlow, task: Any, body: object) -> Any:
+    handle = flow.deliver(task, body)
+    assert handle is not None
+    return handle.result()
+
+
+def test_a_webhook_ignores_further_fields_but_checks_the_declared_ones() -> None:
+    with LocalFlow() as flow:
+        assert delivered(flow, event, {"id": 1, "new": 2}) == "Ping(id=1)"
+        payment = {"id": 1, "payer": {"id": 2, "a": 0, "b": 0}, "new": 3}
+        assert delivered(flow, event, payment) == "Payment(id=1, payer=Ping(id=2))"
+        assert delivered(flow, spread, {"id": 1, "text": "a", "new": 2}) == "1 a"
+        with pytest.raises(CallFailed, match='missing argument "text"'):
+            delivered(flow, spread, {"id": 1, "test": "a"})
+
+
+def test_half_a_character_is_replaced_and_logged(caplog: pytest.LogCaptureFixture) -> None:
+    with LocalFlow() as flow:
+        body = rb'{"id": 1, "text": "\ud83d\uDE00 \ud83d \udE00 \\ud83d"}'
+        assert delivered(flow, spread, body) == "1 \U0001f600 \ufffd \ufffd \\ud83d"
+    assert "half a character" in caplog.text
+
+
+@pytest.mark.parametrize("rest", [rb'"\ud83d"', b"NaN", b"1e999", b'"\xff"', b'1, "a": 2'])
+def test_a_raw_body_arrives_whole_and_once_whatever_its_json_is(rest: bytes) -> None:
+    body = b'{"id": 7, "a": %b}' % rest
+    with LocalFlow() as flow:
+        flow.deliver(raw, body)
+        flow.deliver(raw, body)
+        assert flow.results(raw) == [body]
+
+
+def test_numbers_of_numpy_are_sent_as_numbers() -> None:
+    with LocalFlow() as flow:
+        flow.load(app)
+        handle = flow.send("tasks.spread", {"id": np.int64(1), "text": "a"})
+        assert handle.result() == "1 a"
