@@ -3,7 +3,7 @@
 The JSON has all fields, for paths, schemas and readers without the model. Only a receiver that constructs a model
 needs the mark; `without_marks` removes it for all others.
 
-    >>> without_marks(b'{"name":"Ann","email":null,"$flowctl_unset":{"email":"default"}}')
+    >>> without_marks(b'{"name":"Ann","email":null,"$flowctl_unset":["email"]}')
     b'{"name":"Ann","email":null}'
 """
 
@@ -13,12 +13,9 @@ import re
 from typing import Any
 
 UNSET = "$flowctl_unset"
-"""Its value is an object with `DEFAULT` or `GENERATED` for the key of each unset field."""
-DEFAULT = "default"
-GENERATED = "generated"
-"""The value is not a fixed default, such as one from a `default_factory`."""
+"""Its value is a list of the keys of the unset fields."""
 UNSET_MARK = b'"$flowctl_unset"'
-_MEMBER = rb'"\$flowctl_unset"\s*:\s*\{(?:"(?:[^"\\]|\\.)*"|[^"{}])*\}'
+_MEMBER = rb'"\$flowctl_unset"\s*:\s*\[(?:"(?:[^"\\]|\\.)*"|[,\s])*\]'
 _WITH_COMMA = rb",\s*%b|(?<=\{)\s*%b\s*," % (_MEMBER, _MEMBER)
 
 

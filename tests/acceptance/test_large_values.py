@@ -38,7 +38,7 @@ processors:
         def shout(file):
             file.write_text(file.read_text().upper())
             return {"name": file.name, "place": str(file), "file": file}
-        def marked(count): return {"a": ["x"] * count, "b": None, "$flowctl_unset": {"b": "default"}}
+        def marked(count): return {"a": ["x"] * count, "b": None, "$flowctl_unset": ["b"]}
         def refuse(value): raise ValueError("refused")
         def rescue(failure): return len(failure["input"])
     sockets:

@@ -65,7 +65,7 @@ SCALARS = st.sampled_from(
         Kind(dt.time, st.times(timezones=ZONES)),
         Kind(dt.timedelta, st.timedeltas()),
         Kind(Color, st.sampled_from(Color)),
-        Kind(Literal["a", 2], st.sampled_from(["a", 2])),
+        Kind(Literal["a", "1"], st.sampled_from(["a", "1"])),
     ]
 )
 

@@ -6,9 +6,10 @@ import collections
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any, Callable, NamedTuple, TypeVar
 
 SEQUENCES = (list, tuple, collections.deque)
+_T = TypeVar("_T")
 
 
 class Difference(NamedTuple):
@@ -21,14 +22,19 @@ class Difference(NamedTuple):
     """The declaration of the innermost field of pydantic around it, or None."""
 
 
-@lru_cache(maxsize=1024)  # pydantic is slow to find that an attribute is missing
+def _cached(function: Callable[[Any], _T]) -> Callable[[Any], _T]:
+    """Cache a fact about classes: pydantic is slow to find that an attribute is missing."""
+    return lru_cache(maxsize=1024)(function)
+
+
+@_cached
 def model_fields(cls: type) -> dict[str, Any]:
     """Return the fields of a model of pydantic 2 or 1 by name; none for other classes."""
     fields = getattr(cls, "__fields__" if hasattr(cls, "__config__") else "model_fields", {})
     return fields if isinstance(fields, dict) else {}
 
 
-@lru_cache(maxsize=1024)
+@_cached
 def field_names(cls: type) -> tuple[str, ...]:
     """Return the names of the fields of a dataclass, or of a model of pydantic or msgspec."""
     own = getattr(cls, "__dataclass_fields__", ()) or getattr(cls, "__struct_fields__", ())

@@ -186,7 +186,10 @@ def _with_unset_fields(
         text = json.dumps(written)
         if UNSET not in text:
             return read(text)
-        value = read(json.dumps(unset_fields.as_given(written)))
+        try:
+            value = read(json.dumps(unmarked(written)))
+        except ValueError:  # None may be a default that the field does not accept as input
+            value = read(json.dumps(unset_fields.without_unset_nulls(written)))
         unset_fields.restore(value, written)
         return value
 

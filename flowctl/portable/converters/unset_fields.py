@@ -5,34 +5,35 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from flowctl.portable.converters.differences import SEQUENCES, field_names, is_equal, model_fields
-from flowctl.portable.unset_marks import DEFAULT, GENERATED, UNSET
+from flowctl.portable.converters.differences import SEQUENCES, field_names, model_fields
+from flowctl.portable.unset_marks import UNSET
 
 
 def add_marks(value: Any, written: Any) -> None:
     """Add a mark to the JSON object of each model in a value that has unset fields."""
     for model, members in _models(value, written):
         given = _fields_set(model)
-        unset = {
-            _key(name, field): DEFAULT if _is_default(getattr(model, name), field) else GENERATED
+        keys = [
+            _key(name, field)
             for name, field in model_fields(type(model)).items()
-            if name not in given and _key(name, field) in members
-        }
+            if name not in given
+        ]
+        unset = [key for key in keys if key in members]
         if unset:
             members[UNSET] = unset
 
 
-def as_given(written: Any) -> Any:
-    """Return JSON values without marks, and without the defaults: validators never saw these."""
+def without_unset_nulls(written: Any) -> Any:
+    """Return JSON values without marks, and without the unset fields that are null."""
     if type(written) is list:
-        return [as_given(item) for item in written]
+        return [without_unset_nulls(item) for item in written]
     if type(written) is not dict:
         return written
     unset = _unset(written)
     return {
-        key: as_given(item)
+        key: without_unset_nulls(item)
         for key, item in written.items()
-        if key != UNSET and unset.get(key) != DEFAULT
+        if key != UNSET and not (item is None and key in unset)
     }
 
 
@@ -41,13 +42,17 @@ def restore(value: Any, written: Any) -> None:
     for model, members in _models(value, written):
         unset = _unset(members)
         for name, field in model_fields(type(model)).items():
-            if _key(name, field) in unset:
-                _fields_set(model).discard(name)
+            key = _key(name, field)
+            if key not in unset:
+                continue
+            _fields_set(model).discard(name)
+            if members.get(key) is None and field.default is None:
+                vars(model)[name] = None  # at the sender, no validator has seen the default
 
 
-def _unset(members: dict[str, Any]) -> dict[str, Any]:
+def _unset(members: dict[str, Any]) -> list[Any]:
     mark = members.get(UNSET)
-    return mark if type(mark) is dict else {}
+    return mark if type(mark) is list else []
 
 
 def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
@@ -84,10 +89,3 @@ def _fields_set(model: Any) -> set[str]:
 
 def _key(name: str, field: Any) -> str:
     return getattr(field, "serialization_alias", None) or getattr(field, "alias", None) or name
-
-
-def _is_default(value: Any, field: Any) -> bool:
-    if field.default_factory is not None or type(value) is not type(field.default):
-        return False
-    has_parts = bool(field_names(type(value)))  # an equal model may have other fields set
-    return not has_parts and is_equal(value, field.default)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
 import numpy as np
@@ -72,6 +72,38 @@ def test_validators_see_the_unset_fields_as_those_of_the_sender_did() -> None:
 
     found = converter(OneOf)
     assert found.load(found.dump(OneOf(name="Ann"))).model_fields_set == {"name"}
+
+
+class Cat(pydantic.BaseModel):
+    kind: Literal["cat"] = "cat"
+
+
+class Dog(pydantic.BaseModel):
+    kind: Literal["dog"] = "dog"
+
+
+class Puppy(Dog):
+    mother: Annotated[str | None, pydantic.AfterValidator(lambda name: name or "unknown")] = None
+
+
+class Owner(pydantic.BaseModel):
+    pet: Cat | Dog = pydantic.Field(discriminator="kind")
+    others: dict[int, Dog | Puppy] = {}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Cat | Dog, Dog()),
+        (Owner, Owner(pet=Dog(), others={1: Puppy()})),
+        (pydantic.RootModel[list[Dog]], pydantic.RootModel[list[Dog]]([Dog()])),
+    ],
+)
+def test_unset_fields_still_choose_the_member_of_a_union(annotation: Any, value: Any) -> None:
+    found = converter(annotation)
+    arrived = found.load(found.dump(value))
+    assert arrived == value
+    assert arrived.model_dump(exclude_unset=True) == value.model_dump(exclude_unset=True)
 
 
 def test_unset_fields_of_pydantic_1_stay_unset() -> None:
