@@ -14,7 +14,7 @@ import platform
 import re
 import shutil
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 from agentd.containers import images, interpreter
 from agentd.containers.packages import install
 from agentd.execution.variables import secret_value
+from agentd.host import lasting_folders, written_copies
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning import projects
 from agentd.provisioning.allowed_sources import check_assignment
@@ -45,10 +46,13 @@ from flowctl.clock import Clock, SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed, InvalidInput
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.snapshots import Blobs
 from flowctl.recipe.dependencies.pyproject import allows
+from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import requirements
-from flowctl.services.control import open_control
+from flowctl.services.control import Control, open_control
 from flowctl.system.files import write_atomically
 
 INSTALL_SECONDS = 1200.0
@@ -59,6 +63,13 @@ KEEP_UNUSED = 7 * 24 * 3600.0
 KEEP_UNUSED_UPLOAD = 3 * 3600.0
 """The same for the files of a project: each edit makes another checkout, and fetching one again is quick."""
 _SHEBANG_BYTES = 1 << 20
+_CHILD_HOOK = (
+    "import os; from importlib.machinery import SourceFileLoader; "
+    "program = os.environ.get('FLOWCTL_EXECUTOR_PROGRAM', ''); "
+    "os.path.isfile(program) and exec(SourceFileLoader('__child__', program).get_code('__child__'), "
+    "{'__name__': '__child__', '__file__': program})\n"
+)
+"""Lets a Python that a task starts import the project and flowctl, which are not installed in its environment."""
 
 
 class _UsageRecord(msgspec.Struct, frozen=True):
@@ -92,18 +103,10 @@ def build(
     try:
         check_assignment(assignment, settings.allowed_sources)
         check_requirements(spec)
-        cache = settings.paths.cache
-        with open_control(settings, name="agentd build") as control:  # connects only for projects
-            code = fetch_code(
-                spec.source, cache=cache, log=log, clock=clock, allowed=settings.allowed_sources,
-                read=lambda digests: control.store.project_files.read(assignment.processor.network, digests),
-            )  # fmt: skip
-        needs = CodePackages(spec.source, code, cache, log)
-        if spec.container.image:
-            return _build_container(assignment, code, needs, settings, log, clock)
-        if spec.interpreter:
-            return _existing(spec.interpreter, code, cache, log)
-        return _build(spec, code, needs, settings, log, clock)
+        with open_control(settings, name="agentd build") as control:
+            code = _fetch(assignment, control, log, clock)
+            files = _lasting_folder(assignment, control)
+        return replace(_environment(assignment, code, settings, log, clock), files=files)
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
     except (BuildFailed, InvalidInput) as error:
@@ -111,6 +114,53 @@ def build(
         if not (isinstance(error, BuildFailed) and error.log):
             raise log.fail(str(error), remedy=error.remedy) from error
         raise
+
+
+def _fetch(assignment: Assignment, control: Control, log: BuildLog, clock: Clock) -> Code:
+    """Fetch the code, and record the files of its checkout before any task runs in it."""
+    source, network = assignment.processor.spec.source, assignment.processor.network
+    cache, allowed = control.settings.paths.cache, control.settings.allowed_sources
+
+    def read(digests: Collection[str]) -> Blobs:
+        return control.store.project_files.read(network, digests)
+
+    def uploaded() -> dict[str, str]:
+        entries = snapshots.entries(source.snapshot, read)
+        return {path: entry.digest for path, entry in entries.items()}
+
+    if not source.has_checkout:
+        return fetch_code(source, cache=cache, log=log, clock=clock)
+    earlier = written_copies.checkout_names(cache)
+    try:
+        code = fetch_code(source, cache=cache, log=log, clock=clock, allowed=allowed, read=read)
+    finally:  # a repository with submodules has two checkouts
+        for name in written_copies.checkout_names(cache) - earlier:
+            written_copies.record_new(cache, name)
+    written_copies.record_use(cache, code.checkout, network, uploaded if source.snapshot else None)
+    return code
+
+
+def _lasting_folder(assignment: Assignment, control: Control) -> str:
+    if is_without_code(assignment.processor.spec):
+        return ""
+    return lasting_folders.prepare(control, assignment.processor.network)
+
+
+def _environment(
+    assignment: Assignment, code: Code, settings: Settings, log: BuildLog, clock: Clock
+) -> BuiltEnvironment:
+    spec, cache = assignment.processor.spec, settings.paths.cache
+    needs = CodePackages(spec.source, code, cache, log)
+    if spec.container.image:
+        return _build_container(assignment, code, needs, settings, log, clock)
+    if spec.interpreter:
+        return _existing(spec.interpreter, code, cache, log)
+    started = clock.now().timestamp()
+    try:
+        return _build(spec, code, needs, settings, log, clock)
+    finally:
+        if code.checkout:
+            written_copies.record_build_output(cache, code.checkout, started)
 
 
 def log_path(spec: ProcessorSpec, settings: Settings) -> Path:
@@ -145,6 +195,7 @@ def prune(
     """Remove environments not in `keep` that were not used for a while; return their names.
 
     Those in `keep` are marked as used now, so that other agents that share the cache keep them too.
+    A checkout into which tasks have written stays.
     """
     settings, clock = settings or load(), clock or SystemClock()
     cache = settings.paths.cache
@@ -166,6 +217,7 @@ def prune(
     removed = images.remove_unused(cache, needed, before)
     for room in ("venvs", "checkouts", "git", interpreter.FOLDER):
         removed += _prune_folder(cache / room, needed, before, clock)
+    written_copies.forget_removed(cache)
     return removed
 
 
@@ -294,8 +346,16 @@ def _venv(
                 with staging_folder(folder) as work:
                     _install(work, base.path, packages, log, env)
                     _move(work, folder)
+    _add_child_hook(folder)
     os.utime(folder)
     return str(python)
+
+
+def _add_child_hook(venv: Path) -> None:
+    for site in venv.glob("lib/python3*/site-packages"):
+        hook = site / "flowctl-children.pth"
+        if not hook.exists():
+            hook.write_text(_CHILD_HOOK)
 
 
 def _install(
@@ -387,15 +447,22 @@ def _prune_folder(room: Path, needed: set[str], before: float, clock: Clock) -> 
 
 def _cutoff(name: str, before: float) -> float:
     """Return the time since which a folder must have been used to stay; `before` is that of most folders."""
-    return before + (KEEP_UNUSED - KEEP_UNUSED_UPLOAD) * name.endswith(projects.SUFFIX)
+    if name.endswith(projects.SUFFIX):
+        return before + KEEP_UNUSED - KEEP_UNUSED_UPLOAD
+    return before
 
 
 def _remove(folder: Path, before: float, clock: Clock) -> list[str]:
-    """Remove a folder that was not used since `before`, unless a builder uses it now."""
+    """Remove a folder that was not used since `before`, unless it holds data or a builder uses it now."""
     with suppress(BuildFailed), build_lock(folder, clock=clock, wait=0.0):
-        if folder.stat().st_mtime < before:
+        if folder.stat().st_mtime < before and not _may_hold_data(folder):
             gone = folder.with_name(f"{folder.name}.tmp-{os.getpid()}")
             folder.rename(gone)
             shutil.rmtree(gone, ignore_errors=True)
             return [folder.name]
     return []
+
+
+def _may_hold_data(folder: Path) -> bool:
+    room = folder.parent
+    return room.name == "checkouts" and written_copies.may_hold_data(room.parent, folder.name)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from agentd.containers.image_requests import FindImages, UnusedImages
+from agentd.host import watched_files, written_copies
 from agentd.provisioning import codefiles
 from flowctl import decoding
 from flowctl.errors import FlowError
@@ -121,7 +122,8 @@ class EditedCode:
 
     def __init__(self, request: Request, agent: str, workers: Path) -> None:
         self._request_id = request.id
-        self._network = decoding.decode(request.body, CodeQuery).code_of
+        query = decoding.decode(request.body, CodeQuery)
+        self._network, self._with_copies = query.code_of, query.with_copies
         self._agent, self._workers = agent, workers
         self._is_sent = False
 
@@ -131,7 +133,12 @@ class EditedCode:
         from flowctl.services.networks import edited_files
 
         if not self._is_sent:
-            answer = edited_files.AgentResponse(agent=self._agent, codes=list(self._compare()))
+            cache = control.settings.paths.cache
+            answer = edited_files.AgentResponse(
+                agent=self._agent,
+                codes=list(self._compare()),
+                copies=written_copies.find(cache, self._network) if self._with_copies else None,
+            )
             self._is_sent = True
             daemon_requests.respond(control.store, self._request_id, answer)
 
@@ -139,7 +146,7 @@ class EditedCode:
         from flowctl.services.networks.edited_files import Code
 
         for loaded in codefiles.read_loaded(self._workers):
-            present = codefiles.read(loaded.source)
-            if loaded.network == self._network and present is not None:
+            present = watched_files.read(loaded.source) if loaded.network == self._network else None
+            if present is not None:
                 changed = present.changed_paths(loaded.code)
                 yield Code(processor=loaded.processor, edited=changed, digest=present.digest)

@@ -22,6 +22,7 @@ import msgspec
 from agentd.containers.engine import engine_name, find_engine
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
+from agentd.host.written_copies import WrittenCopies
 from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
@@ -89,6 +90,7 @@ class StateSync(threading.Thread):
         self._offer = offer
         self._extensions = extensions
         self._set_requests = set_requests
+        self._written_copies = WrittenCopies(clock)
         self._meter = resources.UsageMeter()
         self._measured: dict[str, tuple[float, int]] = {}
         self._updates: dict[tuple[object, ...], Update] = {}
@@ -192,6 +194,7 @@ class StateSync(threading.Thread):
     def _beat(self, control: Control, update: ReportAgent) -> None:
         measured = resources.measure_host(self._folder, self._offer())
         offset, extensions = round(host_offset(control.clock)), self._extensions()
+        copies = self._written_copies.current(control.settings.paths.cache)
         agent = control.store.fleet.beat(
             msgspec.structs.replace(
                 self._description,
@@ -199,7 +202,7 @@ class StateSync(threading.Thread):
                 status=update.status,
                 labels=with_facts(self._description.labels, extensions),
                 resources=msgspec.structs.replace(
-                    measured, clock_offset=offset, extensions=extensions
+                    measured, clock_offset=offset, extensions=extensions, written_copies=copies
                 ),
             )
         )

@@ -30,6 +30,8 @@ SCRATCH = "/tmp"
 """The folder in the container for the module of code from a recipe."""
 VALUES = f"{MOUNT}/values"
 """The folder in the container for the files of large values."""
+FILES = f"{MOUNT}/files"
+"""The lasting folder of the network in the container."""
 
 
 def check_environment(spec: ProcessorSpec, identity: Identity) -> None:
@@ -82,6 +84,7 @@ def launcher(
             options=[
                 *("--detach", "--log-driver=none", *gpus),
                 mount_option(str(values), VALUES, is_writable=True),
+                *_lasting_mount(identity),
                 *(interpreter.without_preload(identity.preload) if python else ()),
                 f"--label={OWNER_LABEL}={Path(identity.status).parent}",
                 f"--label={WORKER_LABEL}={identity.token}",
@@ -106,6 +109,15 @@ def launcher(
             raise
 
     return launch
+
+
+def _lasting_mount(identity: Identity) -> list[str]:
+    if not identity.files:
+        return []
+    folder = Path(identity.files)
+    folder.mkdir(parents=True, exist_ok=True)
+    folder.chmod(0o777)  # the container may have any user; on the host, the parent protects it
+    return [mount_option(identity.files, FILES, is_writable=True)]
 
 
 @cache

@@ -34,6 +34,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Folder with the packages that were installed for the image."""
     preload: str = ""
     """The variable LD_PRELOAD of the image."""
+    files: str = ""
+    """The lasting folder of the network."""
     token: str = ""
     """Identifies the worker and all processes that its executors started."""
     secret_keys: str = ""

@@ -45,6 +45,10 @@ class OsUser:
         home = {"HOME": self.home, "SHELL": self.shell or "/bin/sh"}
         return {"USER": self.name, "LOGNAME": self.name, **home}
 
+    def lasting_folder(self, of_agent: str) -> str:
+        """Return the folder that the user has instead of a lasting folder of the agent, which it cannot enter."""
+        return str(Path(self.home, ".local/share/flowctl/files", Path(of_agent).name))
+
     def may_enter(self, folder: Path) -> bool:
         """Return whether the permissions of a folder let the user enter it."""
         found = folder.stat()

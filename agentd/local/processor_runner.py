@@ -23,6 +23,7 @@ from agentd.environments import build
 from agentd.execution.frames import Frame, Kind
 from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
+from agentd.host import lasting_folders
 from agentd.local.contained import ContainedCode
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
 from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
@@ -52,6 +53,7 @@ from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable import sending
+from flowctl.portable.lasting_folder import FILES_VARIABLE
 from flowctl.services.control import Control, current_user
 from flowctl.services.local.imported_code import is_imported
 
@@ -283,7 +285,8 @@ def _build(control: Control, assignment: Assignment, *, is_shared: bool) -> Buil
     if has_needs or not is_shared:
         return build(assignment, settings=control.settings, clock=control.clock)
     paths = (spec.source.path,) if spec.source.kind is SourceKind.PATH else ()
-    return BuiltEnvironment(python=own_interpreter().path, paths=paths)
+    files = lasting_folders.prepare(control, assignment.processor.network)
+    return BuiltEnvironment(python=own_interpreter().path, paths=paths, files=files)
 
 
 def _deployment(control: Control, processor: Processor) -> Deployment:
@@ -360,10 +363,11 @@ def _needs_process(identity: Identity) -> bool:
 def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
     """Return the context of code that runs in this process."""
     setup = setup_of(assignment, identity)
+    files = {FILES_VARIABLE: identity.files} if identity.files else {}
     return ProcessorContext(
         sources=identity.paths,
         packages=packages_of(identity.python, [own_interpreter().path, sys.executable]),
-        environment=executor_variables(assignment, identity.secret_keys).values,
+        environment=files | executor_variables(assignment, identity.secret_keys).values,
         folder=setup["cwd"] or str(scratch_of(identity)),
         program=setup["module"] or "processor",
     )
@@ -384,6 +388,7 @@ def _identity(control: Control, assignment: Assignment, environment: BuiltEnviro
         image=environment.image,
         packages=environment.packages,
         preload=environment.preload,
+        files=environment.files,
         secret_keys=str(control.settings.secret_keys),
         cache=str(control.settings.paths.cache),
     )

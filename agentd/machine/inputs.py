@@ -53,6 +53,8 @@ class BuiltEnvironment(Struct, frozen=True, kw_only=True):
     """Folder with the packages that were installed for the image."""
     preload: str = ""
     """The variable LD_PRELOAD of the image."""
+    files: str = ""
+    """The lasting folder of the network."""
     note: str = ""
     """A note for users, such as that the remote could not be reached."""
 

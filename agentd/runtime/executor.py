@@ -26,9 +26,14 @@ if __name__ == "__main__":
     if sys.argv[1] == "exec":
         load("process").become(int(sys.argv[2]), sys.argv[3:])
     if sys.argv[1] == "discover":
+        load("process").activate_environment()
         load("authoring").provide_flowctl()
         importlib.import_module("flowctl.portable.discovery").main(*sys.argv[2:])
     sys.exit(load("main").main())
+elif __name__ == "__child__":  # a Python of an environment that the agent built, started by a task
+    _folders = os.environ.get("FLOWCTL_IMPORT_PATH", "").split(os.pathsep)
+    sys.path[:0] = [folder for folder in _folders if folder and folder not in sys.path]
+    load("authoring").provide_flowctl()
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
     load("authoring").provide_flowctl()
     _sending = importlib.import_module("flowctl.portable.sending")

@@ -8,6 +8,7 @@ import signal
 import socket
 import sys
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from . import monitoring, origins
@@ -19,7 +20,7 @@ from .interrupts import interrupts
 from .log_records import show_log_records
 from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_threads
 from .outcome_frames import send_outcome
-from .process import die_with, lift, limit_resources
+from .process import activate_environment, die_with, lift, limit_resources, prepend
 from .values import Outcome, encode
 from .wire import BROKEN, CREDIT, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
 
@@ -34,12 +35,8 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     limit_resources()
     if setup.get("cwd"):
         os.chdir(setup["cwd"])
-    if sys.prefix != sys.base_prefix:  # programs of its packages can be run by name
-        os.environ["VIRTUAL_ENV"] = sys.prefix
-        _prepend("PATH", f"{sys.prefix}/bin")
-    if setup.get("packages"):  # in a container, programs find its packages through these variables
-        _prepend("PATH", f"{setup['packages']}/bin")
-        _prepend("PYTHONPATH", setup["packages"])
+    activate_environment()
+    _set_variables(setup)
     provide_flowctl()
     if setup["kind"] == "command":
         from .programs import Command  # its imports take time
@@ -61,11 +58,21 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     return source
 
 
-def _prepend(variable: str, folder: str) -> None:
-    """Add a folder to the beginning of a search path."""
-    default = os.defpath if variable == "PATH" else ""
-    folders = [folder, os.environ.get(variable, default)]
-    os.environ[variable] = os.pathsep.join(filter(None, folders))
+def _set_variables(setup: dict[str, Any]) -> None:
+    """Set the variables by which tasks and their programs find the code, its packages and the lasting folder."""
+    paths = os.pathsep.join(setup.get("paths") or [])
+    if setup.get("packages"):  # in a container
+        prepend("PATH", f"{setup['packages']}/bin")
+        prepend("PYTHONPATH", paths)
+    elif paths:  # see `__child__` in executor.py
+        os.environ["FLOWCTL_IMPORT_PATH"] = paths
+        os.environ["FLOWCTL_EXECUTOR_PROGRAM"] = os.path.join(
+            os.path.dirname(__file__), "executor.py"
+        )
+    if setup.get("files"):
+        folder = os.environ.setdefault("FLOWCTL_FILES", setup["files"])
+        with suppress(OSError):  # a task that writes there gets the error
+            os.makedirs(folder, mode=0o700, exist_ok=True)
 
 
 def answer(

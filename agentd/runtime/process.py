@@ -1,4 +1,4 @@
-"""Kernel settings of the executor process."""
+"""Kernel settings and search paths of the executor process."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import fcntl
 import os
 import resource
 import signal
+import sys
 from contextlib import suppress
 from typing import NoReturn
 
@@ -25,6 +26,20 @@ def limit_resources() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write("500")
+
+
+def activate_environment() -> None:
+    """Let programs of the packages in this virtual environment be run by name."""
+    if sys.prefix != sys.base_prefix:
+        os.environ["VIRTUAL_ENV"] = sys.prefix
+        prepend("PATH", f"{sys.prefix}/bin")
+
+
+def prepend(variable: str, folder: str) -> None:
+    """Add a folder to the beginning of a search path."""
+    default = os.defpath if variable == "PATH" else ""
+    folders = [folder, os.environ.get(variable, default)]
+    os.environ[variable] = os.pathsep.join(filter(None, folders))
 
 
 def allow_open_files() -> None:

@@ -239,6 +239,7 @@ class WorkerProcesses:
             image=command.environment.image,
             packages=command.environment.packages,
             preload=command.environment.preload,
+            files=command.environment.files,
             token=token,
             secret_keys=str(self._settings.secret_keys),
             allowed_sources=self._settings.allowed_sources,

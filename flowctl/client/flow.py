@@ -278,7 +278,7 @@ class Flow:
             recipe = place_of(str(recipe), celery=celery, django=django)
         if not recipe:
             raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        found = read(recipe)
+        found = read(recipe, control)
         for parsed in found:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)

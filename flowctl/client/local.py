@@ -56,15 +56,17 @@ def _refuse(call: Call) -> None:
         raise
 
 
-def read(recipe: str | PathLike[str] | NetworkSpec | App | type) -> list[Recipe]:
-    """Return the recipes in a file or folder, or that of a Python object."""
+def read(
+    recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
+) -> list[Recipe]:
+    """Return the recipes in a file or folder, or that of a Python object, for the cluster of `control`."""
     if isinstance(recipe, NetworkSpec):
         return [recipes.from_spec(recipe)]
     from flowctl.services.networks import python_flows
 
     if isinstance(recipe, App | type):
         return [python_flows.recipe(recipe)]
-    return python_flows.read(str(recipe))
+    return python_flows.read(str(recipe), control=control)
 
 
 def read_one(recipe: str | PathLike[str] | NetworkSpec | App | type) -> Recipe:

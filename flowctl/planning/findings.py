@@ -17,7 +17,7 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
-from flowctl.planning import extension_findings
+from flowctl.planning import extension_findings, written_copies
 from flowctl.planning.health import progress
 from flowctl.text.formatting import age, duration, plural
 
@@ -114,6 +114,7 @@ def of_agent(
     for text in texts:
         yield Finding("hosts", Severity.ERROR, text, kind="agent", name=agent.name)
     yield from extension_findings.of_agent(agent)
+    yield from written_copies.of_agent(agent.name, agent.resources.written_copies)
     if clock := wrong_clock(agent.resources.clock_offset, agent.name):
         yield clock
 

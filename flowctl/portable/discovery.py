@@ -12,10 +12,14 @@ import re
 import signal
 import site
 import sys
+import sysconfig
 import traceback
 from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
+
+from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.path_settings import path_settings
 
 _DESCRIBERS = {
     "celery": "flowctl.portable.celery.description",
@@ -24,12 +28,17 @@ _DESCRIBERS = {
 """Modules whose `describe(target)` returns the fields of `probes.Description`, or raises `LookupError`."""
 TIME_LIMIT = 300
 """Seconds that an import may take."""
+_OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "/etc/ssl/")
+_OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd")
+_OF_SESSION = ("HOME", "PWD", "TMPDIR", "TMP", "TEMP")
+"""Variables that may name a folder around the project without being a setting."""
 
 
 def main(framework: str, target: str, report_file: str) -> NoReturn:
     """Write the fields of `probes.Report` to a file, and end the process."""
     named = filter(None, [*os.environ.get("PYTHONPATH", "").split(os.pathsep), site.USER_SITE])
     added = [path for path in map(os.path.abspath, named) if path in sys.path]
+    installed, environ = [*sys.path], dict(os.environ)
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
@@ -41,15 +50,17 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
             report["missing"] = framework
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
-            report["databases"] = list(_sqlite_files())
-            report["distributions"] = list(_distributions(imported))
+            report.update(
+                databases=list(_sqlite_files()),
+                path_settings=path_settings(_given_paths(environ, variables)),
+                configuration=_configuration(opened),
+                outer_code=_outer_code(installed),
+                distributions=list(_distributions(imported)),
+            )
     except BaseException as error:
         report.update(_failure(error))
     signal.alarm(0)
-    modules = (
-        getattr(module, "__dict__", {}).get("__file__") for module in [*sys.modules.values()]
-    )
-    report["modules"] = [os.path.realpath(file) for file in modules if isinstance(file, str)]
+    report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
     report["variables"] = sorted(variables)
     report["packages"] = [path for path in added if os.path.isdir(path)]
@@ -134,6 +145,56 @@ def _distributions(imported: set[str]) -> Iterator[str]:
             re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*so,)", package.read_text("RECORD") or "")
         ):
             yield str(package.metadata["Name"])
+
+
+def _given_paths(environ: dict[str, str], looked_up: set[str]) -> list[str]:
+    """Return the absolute paths that the application took from variables; a copy gets the same ones."""
+    values = (environ[name] for name in looked_up & environ.keys() if name not in _OF_SESSION)
+    return [value for value in values if os.path.isabs(value) and value.strip("/")]
+
+
+def _configuration(opened: set[str]) -> list[str]:
+    """Return the files that were read, and are neither code nor part of a package or of the system."""
+    temporary = os.environ.get(FILES_VARIABLE, "/dev")
+    skipped = (*_OF_SYSTEM, os.path.join(temporary, ""), os.path.join(_standard_library(), ""))
+    files = {os.path.abspath(file) for file in [*opened] if os.path.isfile(file)}
+    return sorted(
+        file
+        for file in files - set(_module_files().values())
+        if not file.startswith(skipped) and not file.endswith(".pyc")
+        if not (file.endswith(".py") and _is_within(file, [os.getcwd()]))
+        if not re.search(r"/(?:site-packages|dist-packages|\.git|[^/]+\.egg-info)/", file)
+    )
+
+
+def _outer_code(import_path: list[str]) -> list[str]:
+    """Return the places of installed packages, and of other imported ones outside of this folder."""
+    standard, here = _standard_library(), os.getcwd()
+    found = {
+        folder
+        for folder in map(os.path.abspath, filter(os.path.isdir, import_path))
+        if folder.endswith("-packages") or not _is_within(folder, [standard, here])
+    }
+    for name, file in _module_files().items():
+        is_top = "." not in name and name not in _OF_FLOWCTL
+        if is_top and os.path.isfile(file) and not _is_within(file, [standard, here, *found]):
+            found.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
+    return sorted(found)
+
+
+def _module_files() -> dict[str, str]:
+    """Return the absolute path of each imported module that has a file."""
+    modules = [*sys.modules.items()]
+    files = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in modules)
+    return {name: os.path.abspath(file) for name, file in files if isinstance(file, str)}
+
+
+def _standard_library() -> str:
+    return sysconfig.get_path("stdlib")
+
+
+def _is_within(path: str, folders: list[str]) -> bool:
+    return any(f"{path}/".startswith(os.path.join(folder, "")) for folder in folders)
 
 
 def _django_setting(name: str, default: Any) -> Any:

@@ -97,6 +97,12 @@ def own_status(name: str) -> str:
     return next((value.strip() for key, _, value in fields if key == name), "")
 
 
+def user_of(pid: int) -> int:
+    """Return the effective user ID of a process; -1 if it is unknown."""
+    lines = (line.split() for line in _lines(folder_of(pid) / "status"))
+    return next((int(words[2]) for words in lines if words[:1] == ["Uid:"]), -1)
+
+
 @cache
 def own_argument_space() -> tuple[int, int]:
     """Return the addresses at which the arguments of this process start and end.

@@ -60,7 +60,7 @@ def test_schedules_run_and_sends_are_drawn(tmp_path: Path, monkeypatch: pytest.M
     try:
         plan = cluster.flowctl("apply", "--celery", "shop:app", "--wait", "-o", "json")
         subjects = [text.partition(": ")[0] for text in json.loads(plan)["warnings"]]
-        assert subjects[:2] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
+        assert subjects[-2:] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
         cluster.flowctl("schedule", "fire", "celery.first-monday")
         expected = {
             f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")

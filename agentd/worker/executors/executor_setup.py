@@ -9,7 +9,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agentd.containers.setup import SCRATCH, VALUES, check_environment, launcher, python_command
+from agentd.containers.setup import (
+    FILES,
+    SCRATCH,
+    VALUES,
+    check_environment,
+    launcher,
+    python_command,
+)
 from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity
 from agentd.execution.launch import PROGRAM, spawn
@@ -163,10 +170,16 @@ def start_process(
     process.gpus, process.mask = gpus, Mask(variables.secrets)
     setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}
     setup["values"] = VALUES if options.image else str(_make_values(spec, identity, user))
+    if identity.files:
+        setup["files"] = FILES if options.image else _lasting_folder(identity, user)
     if spare:  # it was started before its folder existed
         setup["cwd"] = setup["cwd"] or scratch
     process.send(Kind.SETUP, setup)
     return process
+
+
+def _lasting_folder(identity: Identity, user: OsUser | None) -> str:
+    return user.lasting_folder(identity.files) if user else identity.files
 
 
 def _launcher(

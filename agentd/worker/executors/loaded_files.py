@@ -15,6 +15,7 @@ from pathlib import Path
 
 import msgspec
 
+from agentd.host import watched_files
 from agentd.provisioning import codefiles
 from agentd.provisioning.codefiles import CodeFiles, LoadedRecord
 from agentd.worker.executors.pool import Pool
@@ -46,7 +47,7 @@ class LoadedCode:
     def record_start(self, number: int, assignment: Assignment) -> None:
         """Record the files that executor `number` is about to load."""
         self._processor = assignment.processor
-        if files := codefiles.read(self._processor.spec.source):
+        if files := watched_files.read(watched_files.source_of(self._processor.spec)):
             self._files[number] = files
             if not self._pool.serving_executors():
                 self._record(files)
@@ -87,7 +88,7 @@ class LoadedCode:
         loaded = LoadedRecord(
             processor=processor.name,
             network=processor.network,
-            source=processor.spec.source,
+            source=watched_files.source_of(processor.spec),
             code=files,
         )
         try:

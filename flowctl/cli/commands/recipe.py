@@ -389,6 +389,8 @@ def _read(
         raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
     if celery or django:
         print_message(session.flags, f"importing {celery or django}")
+        with session.control() as control:
+            return python_flows.read(place, control=control)
     return python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
 
 

@@ -20,6 +20,17 @@ LONG_CALL = 5.0
 """Seconds from which a worker names a running call."""
 
 
+class WrittenCopy(Struct, frozen=True, kw_only=True):
+    """A checkout of a project or repository on a host, into which tasks have written."""
+
+    network: str
+    folder: str
+    count: int
+    """The number of new and changed files."""
+    files: tuple[str, ...]
+    """The first of their relative paths."""
+
+
 class Resources(Struct, frozen=True, kw_only=True):
     """Resources of a host and their usage at one time."""
 
@@ -45,6 +56,7 @@ class Resources(Struct, frozen=True, kw_only=True):
     clock_offset: int = 0
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
     extensions: tuple[HostExtension, ...] = ()
+    written_copies: tuple[WrittenCopy, ...] = ()
 
     @property
     def health_problem(self) -> str:

@@ -44,6 +44,8 @@ class CodeQuery(Struct, frozen=True):
     """Which code files of a network were edited since workers loaded them."""
 
     code_of: str = ""
+    with_copies: bool = False
+    """Whether to search the checkouts of the network for files that tasks have written."""
 
 
 class ImageQuery(Struct, frozen=True):

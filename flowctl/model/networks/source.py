@@ -43,6 +43,8 @@ class Source(Struct, frozen=True, kw_only=True):
     """project: the digest of the uploaded files; if empty, a plan reads the directory."""
     exclude: tuple[str, ...] = ()
     """project: patterns as in .gitignore, for further files that are not uploaded."""
+    watch: tuple[str, ...] = ()
+    """path: further files and folders whose changes need new executors; relative ones start at `path`."""
     dependencies: str = ""
     """git, project: the file that lists the packages of the code, or `auto`; if empty, none is read."""
     extras: tuple[str, ...] = ()

@@ -231,7 +231,7 @@ def _source(
     if kind is SourceKind.CODE:
         found.setdefault("module", default_module(processor))
     _check_code_keys(f"{path}.source", kind, found, notes)
-    for key in found.keys() & {"command", "exclude", "extras", "groups"}:
+    for key in found.keys() & {"command", "exclude", "watch", "extras", "groups"}:
         found[key] = tuple(word for word in found[key] if word is not None)
     if kind is SourceKind.PROJECT or found.get("extras") or found.get("groups"):
         found.setdefault("dependencies", sources.AUTO)

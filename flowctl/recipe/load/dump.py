@@ -262,6 +262,7 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
         "module": "" if is_default else source.module,
         "celery": source.celery,
         "django": source.django,
+        "watch": _FlowList(source.watch),
         "code": source.code,
         "dependencies": "" if source.dependencies == usual else source.dependencies or "none",
         "extras": _FlowList(source.extras),

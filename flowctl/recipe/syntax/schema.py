@@ -165,6 +165,13 @@ PATH = RecordKind(
             True,
         ),
         *_MODULE_OR_APPLICATION,
+        Key(
+            "watch",
+            ListOf(scalars.SOME_TEXT),
+            "Further files, folders of code and folders of installed packages, relative to path; "
+            "apply replaces the executors after they have changed.",
+            default="what the import of a Celery or Django application uses",
+        ),
     ),
     either=CODE_KEYS,
 )

@@ -100,7 +100,12 @@ def _with_edited_code(control: Control, planned: Plan) -> Plan:
     return replace(
         planned,
         changes=with_edited(planned.changes, spec, edited.files),
-        warnings=(*planned.warnings, *edited.warnings(), *_overridden_sockets(control, spec)),
+        warnings=(
+            *edited_files.written_copy_warnings(control, planned.changes),
+            *planned.warnings,
+            *edited.warnings(),
+            *_overridden_sockets(control, spec),
+        ),
     )
 
 

@@ -1,4 +1,4 @@
-"""Code files that were edited after executors loaded them, as reported by agents.
+"""Code files that were edited after executors loaded them, and copies that tasks wrote into, as agents report.
 
 The folder of a `path` source is on the hosts of the agents, and can differ between them.
 """
@@ -10,9 +10,12 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
+from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.model.cluster.requests import CodeQuery, RequestKind
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.model.states import AgentStatus
+from flowctl.planning import written_copies
+from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, from_agents
 from flowctl.text.formatting import first_of
@@ -37,6 +40,8 @@ class AgentResponse(Struct, frozen=True, kw_only=True):
 
     agent: str
     codes: list[Code] = []
+    copies: tuple[WrittenCopy, ...] | None = None
+    """None unless it has searched them."""
 
 
 class Edited(Struct, frozen=True, kw_only=True):
@@ -63,13 +68,44 @@ def find_edited(control: Control, network: str, processors: Iterable[ProcessorSp
     agents = _serving_agents(control, network, names) if names else set()
     if not agents:
         return Edited()
-    kind, query = RequestKind.EDITED_CODE, CodeQuery(network)
+    answers = _ask(control, CodeQuery(network), agents)
+    silent = agents - {answer.agent for answer in answers}
+    return _summarize(answers, names, silent)
+
+
+def written_copy_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield the copies of a network's code into which tasks have written.
+
+    Hosts search those that the changes leave behind now; for the others, their last report counts.
+    """
+    network, left = changes.network, set(_leaving_their_copy(changes))
+    copies = {agent.name: agent.resources.written_copies for agent in control.store.fleet.agents()}
+    if left and (agents := _serving_agents(control, network, left)):
+        answers = _ask(control, CodeQuery(network, with_copies=True), agents)
+        copies |= {answer.agent: answer.copies for answer in answers if answer.copies is not None}
+    for agent, found in sorted(copies.items()):
+        own = [copy for copy in found if copy.network == network]
+        yield from (finding.sentence for finding in written_copies.of_agent(agent, own))
+
+
+def _leaving_their_copy(changes: Changes) -> Iterator[str]:
+    for change in changes.of("processor"):
+        before = change.before
+        after = change.after.source if isinstance(change.after, ProcessorSpec) else None
+        if (
+            isinstance(before, ProcessorSpec)
+            and before.source.has_checkout
+            and after != before.source
+        ):
+            yield before.name
+
+
+def _ask(control: Control, query: CodeQuery, agents: set[str]) -> list[AgentResponse]:
+    kind = RequestKind.EDITED_CODE
     request = OpenRequest(
         control.store, control.clock, kind, query, AgentResponse, lifetime=2 * ANSWER_TIMEOUT
     )
-    answers = from_agents(request, agents, ANSWER_TIMEOUT)
-    silent = agents - {answer.agent for answer in answers}
-    return _summarize(answers, names, silent)
+    return from_agents(request, agents, ANSWER_TIMEOUT)
 
 
 def _serving_agents(control: Control, network: str, names: set[str]) -> set[str]:

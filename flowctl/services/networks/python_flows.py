@@ -20,6 +20,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
 from flowctl.portable.django import loading as django
+from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
@@ -44,24 +45,30 @@ def place_of(place: str, *, celery: str = "", django: str = "") -> str:
     return "".join(given)
 
 
-def read(place: str, *, stdin: bytes = b"", is_private: bool = False) -> list[Recipe]:
+def read(
+    place: str, *, stdin: bytes = b"", is_private: bool = False, control: Control | None = None
+) -> list[Recipe]:
     """Return the recipes that a user names: `module:app`, `--celery APP`, or what `recipes.read` takes.
 
-    In a private instance, an application runs in its directory with all variables of the shell.
+    The hosts of `control` decide whether an application is uploaded; without it, it runs in its directory.
     """
     if named := re.fullmatch(r"--(celery|django) (.*)", place, re.DOTALL):
-        return [_application(named[1], named[2], is_private=is_private)]
+        return [_application(named[1], named[2], control, is_private=is_private)]
     is_python = re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists()
     return [load(place)] if is_python else recipes.read(place, stdin=stdin)
 
 
-def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
+def _application(
+    framework: str, target: str, control: Control | None, *, is_private: bool
+) -> Recipe:
+    from flowctl.services.sources import application_hosts
     from flowctl.services.sources.applications import Discovery
 
-    project, discovery = (
-        project_around(Path.cwd()),
-        Discovery(usable_cores(), may_choose=True, is_private=is_private),
-    )
+    def hosts_of(network: str) -> application_hosts.Hosts:
+        return application_hosts.read(control, network) if control else application_hosts.Hosts()
+
+    project = project_around(Path.cwd())
+    discovery = Discovery(usable_cores(), hosts_of=hosts_of, is_private=is_private)
     inner = str(Path.cwd().relative_to(project))
     source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
     values = {"network": framework, "source": source}

@@ -1,10 +1,9 @@
-"""Finds the tasks of a Celery or Django application, and what its executors need beside the uploaded files."""
+"""Finds the tasks of a Celery or Django application, where they run, and what their executors need."""
 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -13,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.errors import FlowError, InvalidInput
+from flowctl.errors import FlowError, InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
@@ -22,6 +21,8 @@ from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
 from flowctl.services.sources import env_files, shell_variables
+from flowctl.services.sources.application_hosts import Hosts
+from flowctl.services.sources.copy_differences import CopyDifferences
 from flowctl.services.sources.probes import Description, Report, probe
 from flowctl.services.sources.project_files import file_statuses
 from flowctl.text import texts
@@ -29,16 +30,21 @@ from flowctl.text.formatting import first_of, printable
 
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all slots of an agent."""
-_DOTENV = re.compile(r"\.env(?:[._-].+)?|.+\.env")
 
 
 class Discovery:
     """Imports the applications of one recipe, and collects what its plan needs to know."""
 
-    def __init__(self, cores: int, *, may_choose: bool = False, is_private: bool = False) -> None:
+    def __init__(
+        self,
+        cores: int,
+        *,
+        hosts_of: Callable[[str], Hosts] | None = None,
+        is_private: bool = False,
+    ) -> None:
         self._cores = cores
-        self._may_choose = may_choose
-        """Whether no recipe names the kind of source, so that the code may run in its directory."""
+        self._hosts_of = hosts_of
+        """Returns the hosts for a network; None if a recipe names the kind of source."""
         self._is_private = is_private
         """Whether it runs in a private instance, which may have the whole shell."""
         self.network = ""
@@ -51,6 +57,7 @@ class Discovery:
 
         Raises:
             InvalidInput: it cannot be imported, or has no tasks.
+            Refused: it has to run in its directory, which the hosts of the cluster lack.
         """
         source, given = spec.source, _given_variables(spec)
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
@@ -60,23 +67,25 @@ class Discovery:
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = report.description.network
-        self.warnings += map(printable, report.description.warnings)
-        reason = _local_reason(root, report, uploaded) if source.project else ""
-        if self._may_choose and not (reason or _lists_dependencies(source, report.python)):
-            reason = "the project has no file that lists its dependencies"
-        if not source.project or (self._may_choose and (reason or self._is_private)):
-            keys, reason = self._in_place(spec, report, reason), ""
-        else:
-            keys = self._for_copy(spec, root, sorted({*report.opened} - uploaded))
-            keys |= {} if spec.container.image else self._with_parts(spec, report)
-        keys.setdefault("python", report.python)  # agents may run on another version
+        hosts = self._hosts_of(self.network) if self._hosts_of else None
+        copy = CopyDifferences(root, report, uploaded)
+        is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
+        keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
         looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
             self.unset |= looked_up - environ.keys()
-        if passed := self._passed(spec, shell, shell_variables.used(shell, looked_up)):
+        if is_in_place and hosts and hosts.is_like_shell:
+            keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
+            passed = self._inherited(spec, shell, looked_up, hosts)
+        else:
+            passed = self._passed(spec, shell, looked_up)
+        if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
+        self.warnings += map(printable, report.description.warnings)
         processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
-        return Application(processors, keys, self.warnings.append, reason)
+        return Application(
+            processors, keys, self.warnings.append, "" if is_in_place else copy.fatal()
+        )
 
     def complete(self, spec: NetworkSpec, names: Collection[str]) -> NetworkSpec:
         """Return a network in which these processors are replaced with those of their applications.
@@ -96,10 +105,44 @@ class Discovery:
         made = from_values(values, source=f"network {spec.name}", discover=find)
         return replace(made, comments=spec.comments)
 
-    def _passed(self, spec: ProcessorSpec, shell: list[str], used: list[str]) -> list[str]:
-        """Return the variables of the shell that tasks get, and report them."""
+    def _choose(
+        self, spec: ProcessorSpec, report: Report, copy: CopyDifferences, hosts: Hosts
+    ) -> bool:
+        """Return whether an application without a recipe runs in its directory, and report it."""
+        source, reason = spec.source, ""
         if self._is_private:
-            return shell
+            return True
+        if hosts.applied and hosts.applied.source.project:
+            return False
+        if not (hosts.applied or hosts.is_single):
+            reason = copy.fatal() or copy.configuration() or _unlisted(source, report.python)
+            if not reason:
+                return False
+        _check_host(source, hosts, reason)
+        if not hosts.applied or (hosts.others and hosts.pin):
+            self.warnings.append(_in_place_sentence(source, report, hosts, reason))
+        return True
+
+    def _inherited(
+        self, spec: ProcessorSpec, shell: list[str], looked_up: set[str], hosts: Hosts
+    ) -> list[str]:
+        """Return the variables of the shell for tasks that run as Celery's workers would: all of them."""
+        may_store = hosts.stores_secrets and shell_variables.fit_in_secret(shell, os.environ)
+        if not (may_store or self._is_private):
+            return self._passed(spec, shell, looked_up)
+        files = hosts.applied.env_file if hosts.applied else ()
+        if lost := [name for file in files for name in file.shell if name not in os.environ]:
+            self.warnings.append(f"the tasks lose {first_of(lost, 20)}, which this shell lacks")
+        if shell and not (files or self._is_private):
+            self.warnings.append(
+                f"tasks get all variables of this shell, stored as the secret {SHELL_SECRET}; "
+                "a recipe with `env_file` chooses them"
+            )
+        return shell
+
+    def _passed(self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]) -> list[str]:
+        """Return the variables of the shell that an application uses and its tasks get, and report them."""
+        used = shell_variables.used(shell, looked_up)
         if not spec.env_file:
             self.warnings += filter(None, [shell_variables.sentence(used, shell)])
             return used
@@ -110,45 +153,35 @@ class Discovery:
             )
         return []
 
-    def _in_place(self, spec: ProcessorSpec, report: Report, reason: str) -> dict[str, Any]:
-        """Return the keys with which executors use the directory and the interpreter that the import used."""
-        source, folder = spec.source, Path(spec.source.project, spec.source.path)
-        if reason and not self._is_private:
-            self.warnings.append(
-                f"{reason}, so the tasks run in {folder} with the packages installed here, "
-                "and only on this host"
-            )
-        paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
-        keys: dict[str, Any] = {"source": {"path": str(folder), **_named(source)}}
-        if spec.requirements or spec.container.image:
-            return keys | _import_path(paths)
-        if spec.python and not spec.interpreter:
-            raise InvalidInput(
-                f"python is {spec.python}, but the tasks in {folder} need the packages of {report.interpreter}",
-                remedy="remove `python`, or write the path of an interpreter there",
-            )
-        return keys | _import_path([*paths, *report.packages]) | {"python": report.interpreter}
-
-    def _for_copy(self, spec: ProcessorSpec, root: Path, left_out: list[str]) -> dict[str, Any]:
-        """Return the keys that replace the files which the import has read, and a copy of the project lacks."""
+    def _for_copy(
+        self, spec: ProcessorSpec, report: Report, copy: CopyDifferences
+    ) -> dict[str, Any]:
+        """Return the keys with which tasks run in an uploaded copy, and report what that lacks or loses."""
         known = {os.path.realpath(file.path) for file in spec.env_file}
-        dotenv = [file for file in left_out if _DOTENV.fullmatch(Path(file).name) and not known]
-        if lacking := _inside(root, {*left_out} - {*dotenv} - known):
-            self.warnings.append(
-                f"{spec.source.application} reads files that are not uploaded: {first_of(lacking)}"
-            )
+        dotenv = [] if known else copy.dotenv_files()
+        self._warn_of_copy(spec.source, copy.lacking({*dotenv, *known}), copy.path_settings())
         files = [
             {"path": file, "secret": f"env-file-{number}".removesuffix("-1")}
             for number, file in enumerate(dotenv, 1)
         ]
-        start, named = root / spec.source.path, os.environ.get("PYTHONPATH", "").split(os.pathsep)
-        inner = (
-            path for path in named if path and Path(start, path).resolve().is_relative_to(root)
-        )
-        return {
-            "env_file": files,
-            **_import_path(os.path.relpath(start / path, start) for path in inner),
-        }
+        keys = {"env_file": files, "env": _import_path(_inner_folders(spec.source))}
+        parts = {} if spec.container.image else self._with_parts(spec, report)
+        return keys | parts | {"python": report.python}  # agents may run on another version
+
+    def _warn_of_copy(self, source: Source, lacking: list[str], settings: list[str]) -> None:
+        in_place = f"or run in place, by a recipe with `{_source_line(source, 'path')}`"
+        if settings:
+            self.warnings.append(
+                f"these settings would point into a copy of the project: {first_of(settings, 20)}; "
+                "what tasks write there is seen by no other program, host or later version; "
+                f"use absolute paths outside of the project, {in_place}"
+            )
+        if lacking:
+            self.warnings.append(
+                f"{source.application} reads files that are not uploaded: {first_of(lacking, 20)}; "
+                "its tasks would run without them, such as with default settings; "
+                f"give their values in `env_file`, upload them, {in_place}"
+            )
 
     def _with_parts(self, spec: ProcessorSpec, report: Report) -> dict[str, Any]:
         """Return the source with the extras and groups that the import needs; a recipe only gets warnings."""
@@ -161,16 +194,85 @@ class Discovery:
                 parts.setdefault(key, []).append(name)
                 action = (
                     "hosts install that too"
-                    if self._may_choose
+                    if self._hosts_of
                     else f"add `{key}: [{name}]` to the source"
                 )
                 self.warnings.append(printable(
                     f"{source.application} imports {first_of(packages)} of the {key[:-1]} {name}: {action}"
                 ))  # fmt: skip
-        if not (parts and self._may_choose):
+        if not (parts and self._hosts_of):
             return {}
         inner = {"path": source.path} if source.path else {}
         return {"source": {"project": source.project, **inner, **_named(source), **parts}}
+
+
+def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[str, Any]:
+    """Return the keys with which executors use the directory and the interpreter that the import used."""
+    source, folder = spec.source, Path(spec.source.project, spec.source.path)
+    paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
+    watched = {*source.watch, *report.configuration}
+    keys: dict[str, Any] = {"python": report.python}
+    if not (spec.requirements or spec.container.image):
+        if spec.python and not spec.interpreter:
+            raise InvalidInput(
+                f"python is {spec.python}, but the tasks in {folder} need the packages of {report.interpreter}",
+                remedy="remove `python`, or write the path of an interpreter there",
+            )
+        keys["python"] = report.interpreter
+        paths += report.packages
+        watched.update(report.outer_code)
+    if hosts and hosts.pin:
+        keys["host"] = hosts.pin
+    named = {"path": str(folder), **_named(source), "watch": sorted(watched)}
+    return keys | {"source": named, "env": _import_path(paths)}
+
+
+def _in_place_sentence(source: Source, report: Report, hosts: Hosts, reason: str) -> str:
+    folder = Path(source.project, source.path)
+    text = f"the tasks run in {folder} with the packages of {report.interpreter}"
+    if reason:
+        return f"{reason}, so {text}, and only on this host"
+    others = f"not on {first_of(hosts.others)}" if hosts.others else "only on this host"
+    return (
+        f"{text}, {others}; for all hosts, apply a recipe with `{_source_line(source, 'project')}`"
+    )
+
+
+def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
+    """Refuse to run tasks in a directory of this machine, if they belong on other hosts."""
+    applied, upload = hosts.applied, _source_line(source, "project")
+    if applied is None:
+        if hosts.is_remote:
+            raise Refused(
+                f"this machine runs no agent, and a copy of the project would differ: {reason}",
+                remedy=f"correct that, apply on a host, or write a recipe with `{upload}`",
+            )
+        return
+    is_moved = Path(applied.source.path) != Path(source.project, source.path)
+    if applied.host in hosts.others or (hosts.is_remote and is_moved):
+        raise Refused(
+            f"the tasks run in {applied.source.path} on {applied.host or 'other hosts'}, "
+            "not on this machine",
+            remedy=f"apply there, or upload the project by a recipe with `{upload}`",
+        )
+
+
+def _source_line(source: Source, kind: str) -> str:
+    """Return the line of a recipe in the top folder of the project, for a `project` or `path` source."""
+    place = f"path: {source.path or '.'}"
+    if kind == "project":
+        place = f"project: ., {place}" if source.path else "project: ."
+    ((framework, target),) = _named(source).items()
+    return f"source: {{{place}, {framework}: {target}}}"
+
+
+def _inner_folders(source: Source) -> list[str]:
+    """Return the folders of PYTHONPATH that are in the project, relative to the code."""
+    root = Path(source.project).resolve()
+    start = root / source.path
+    named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    inner = (start / path for path in named if (start / path).resolve().is_relative_to(root))
+    return [os.path.relpath(path, start) for path in inner]
 
 
 def _named(source: Source) -> dict[str, str]:
@@ -182,15 +284,17 @@ def _read(source: Source, path: str) -> str | None:
     return texts.read(file) if file.is_file() else None
 
 
-def _lists_dependencies(source: Source, python: str) -> bool:
+def _unlisted(source: Source, python: str) -> str:
+    """Return a phrase if hosts would not know which packages to install."""
     with suppress(FlowError, OSError):  # the plan reports it
-        return bool(read_dependencies(source, partial(_read, source), python).file)
-    return True
+        if not read_dependencies(source, partial(_read, source), python).file:
+            return "the project has no file that lists its dependencies"
+    return ""
 
 
-def _import_path(folders: Iterable[str]) -> dict[str, Any]:
+def _import_path(folders: Iterable[str]) -> dict[str, str]:
     path = os.pathsep.join(folders)
-    return {"env": {"PYTHONPATH": path}} if path else {}
+    return {"PYTHONPATH": path} if path else {}
 
 
 def _is_of_flowctl(name: str) -> bool:
@@ -214,26 +318,6 @@ def _files(root: str, exclude: tuple[str, ...]) -> set[str]:
     with suppress(OSError):  # the upload reports it
         found.update(path for path, _ in islice(file_statuses(root, exclude), MAX_FILES + 1))
     return found
-
-
-def _inside(root: Path, files: Iterable[str]) -> list[str]:
-    """Return the relative paths of the files in a project, without installed packages and bytecode."""
-    inner = (Path(file).relative_to(root) for file in files if file.startswith(f"{root}/"))
-    return sorted(
-        printable(str(path))
-        for path in inner
-        if not {"site-packages", "__pycache__", ".git"} & {*path.parts}
-        and not any((root / folder / "conda-meta").exists() for folder in path.parents)
-    )
-
-
-def _local_reason(root: Path, report: Report, uploaded: Collection[str]) -> str:
-    """Return why a copy of the project would behave differently; empty if it would not."""
-    if databases := _inside(root, report.databases):
-        return f"the database {databases[0]} is a file of the project"
-    if modules := _inside(root, {*report.modules} - {*uploaded}):
-        return f"the module {modules[0]} is imported, but left out of uploads"
-    return ""
 
 
 def _processors(found: Description, by_cores: int) -> dict[str, dict[str, Any]]:

@@ -19,6 +19,7 @@ from msgspec import Struct
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
+from flowctl.portable.lasting_folder import FILES_VARIABLE
 from flowctl.text.formatting import printable
 
 _PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
@@ -55,6 +56,12 @@ class Report(Struct, frozen=True, kw_only=True):
     opened: list[str] = []
     databases: list[str] = []
     """Files of SQLite."""
+    path_settings: dict[str, str] = {}
+    """The settings whose values are paths, by name."""
+    configuration: list[str] = []
+    """The files that were read, and are neither code nor part of a package or of the system."""
+    outer_code: list[str] = []
+    """The folders and files outside of the directory from which it imports, except for the standard library."""
     refusal: str = ""
     error: str = ""
     frames: list[tuple[str, int | None]] = []
@@ -100,10 +107,14 @@ def _interpreters(folder: Path, project: Path, framework: str) -> Iterator[str]:
 
 def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Report:
     # Files instead of pipes, which a process that the import starts would hold open.
-    with tempfile.NamedTemporaryFile() as report, tempfile.TemporaryFile() as output:
+    with (
+        tempfile.NamedTemporaryFile() as report,
+        tempfile.TemporaryFile() as output,
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as files,
+    ):
         with subprocess.Popen(
             [*command, source.application, report.name],
-            cwd=Path(source.project, source.path), env=environ, process_group=0,
+            cwd=Path(source.project, source.path), env={FILES_VARIABLE: files, **environ}, process_group=0,
             stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         ) as process:  # fmt: skip
             try:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.model.networks.secret import MAX_SIZE
 from flowctl.text.formatting import first_of
 
 _OF_SESSION = re.compile(
@@ -14,8 +17,15 @@ _OF_SESSION = re.compile(
     r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY|\w*COLOR\w*|COLUMNS|LINES|CI|(?:MAN|INFO)PATH"
     r"|(?:LC|XDG|SSH|DBUS|GPG|GIT|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|COVERAGE|FLOWCTL|SUDO)_.*"
     r"|(?:PYTHON|TERM|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
+    r"|(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
+    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
+_OF_PROGRAMS = re.compile(
+    r"LANG(?:UAGE)?|LC_(?!TERMINAL).*|TZ|TMPDIR|CONDA_PREFIX|XDG_(?:CONFIG|DATA|CACHE|STATE)_HOME"
+    r"|PYTHON(?:HASHSEED|UTF8|IOENCODING|WARNINGS|OPTIMIZE|DONTWRITEBYTECODE|TZPATH)"
+)
+"""Those of them that change what programs do on this machine."""
 _OF_FRAMEWORKS = ("DJANGO_", "CELERY_", "FLASK_", "DYNACONF_", "PG")
 """Beginnings of names that are not looked up by their name, or not in Python."""
 _QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
@@ -32,6 +42,33 @@ def own(environ: Mapping[str, str]) -> list[str]:
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
     return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
+
+
+def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:
+    """Return the variables of the session that tasks on this machine need; none of them is secret.
+
+    PATH is the same whether or not the environment of the interpreter is active.
+
+    >>> of_session({"PATH": "/bin:/opt/bin:/bin", "TZ": "UTC", "TERM": "xterm"}, "/opt/bin/python")
+    {'TZ': 'UTC', 'PATH': '/bin:/opt/bin'}
+    """
+    found = {name: environ[name] for name in sorted(environ) if _OF_PROGRAMS.fullmatch(name)}
+    folders = environ.get("PATH", os.defpath).split(os.pathsep)
+    programs = Path(interpreter).parent
+    if (programs.parent / "pyvenv.cfg").exists():  # executors put it first
+        folders = [folder for folder in folders if Path(folder) != programs]
+    return found | {"PATH": os.pathsep.join(dict.fromkeys(folders))}
+
+
+def fit_in_secret(names: Iterable[str], environ: Mapping[str, str]) -> bool:
+    """Return whether one secret can hold these variables.
+
+    >>> fit_in_secret(["A"], {"A": "text"}), fit_in_secret(["A"], {"A": "no UTF-8: \\udcff"})
+    (True, False)
+    """
+    values = {name: environ[name] for name in names}
+    is_text = all(text.encode(errors="replace").decode() == text for text in values.values())
+    return is_text and len(json.dumps(values)) <= MAX_SIZE
 
 
 def mentioned(folder: str, files: Iterable[str]) -> set[str]:

@@ -1,0 +1,62 @@
+"""The folder that the tasks of a network have on this host for their own files. Nothing removes it.
+
+It is named by the ID of the network, so that paths which tasks have stored stay valid after a rename.
+A link with the name of the network leads to it, for users, and for a network that is created again.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
+from flowctl.services.control import Control
+
+FOLDER = "files"
+_NAMES = "by-name"
+
+
+def prepare(control: Control, network: str) -> str:
+    """Return the folder of a network, and create it if needed; empty if there is no such network.
+
+    Raises:
+        OSError: it cannot be created.
+        StateUnavailable: the database does not answer, and this host has no folder for the network yet.
+    """
+    top = control.settings.paths.data / FOLDER
+    link = top / _NAMES / network
+    try:
+        folder = top / control.store.flows.network(network).id
+    except (NotFound, SchemaMismatch):
+        return ""
+    except StateUnavailable:
+        if not link.is_dir():
+            raise
+        return str(link.resolve())
+    top.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if not folder.exists():
+        _create(control, folder, link)
+    if not (link.is_symlink() and link.readlink().name == folder.name):
+        _link(link, folder)
+    return str(folder.resolve())
+
+
+def _create(control: Control, folder: Path, link: Path) -> None:
+    """Create a folder, or take over that of a deleted network with the same name."""
+    existing = {network.id for network in control.store.flows.networks()}
+    with suppress(FileExistsError):  # by the build of another processor
+        if link.is_symlink() and link.is_dir() and link.readlink().name not in existing:
+            folder.symlink_to(link.resolve().name)
+        else:
+            folder.mkdir()
+
+
+def _link(link: Path, folder: Path) -> None:
+    """Let only this name lead to a folder."""
+    link.parent.mkdir(exist_ok=True)
+    for other in link.parent.iterdir():
+        with suppress(OSError):
+            if (other.readlink().name == folder.name) != (other == link):
+                other.unlink()
+    with suppress(FileExistsError):
+        link.symlink_to(Path("..", folder.name))

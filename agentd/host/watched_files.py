@@ -1,0 +1,45 @@
+"""The files whose change needs new executors: the code of a source, and what it has in `watch`."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from agentd.provisioning import codefiles
+from agentd.provisioning.codefiles import CodeFiles
+from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
+
+_METADATA = ("*.dist-info/RECORD", "*.dist-info/METADATA")
+"""Files that change with each other release or build of an installed package; the first that it has."""
+
+
+def source_of(spec: ProcessorSpec) -> Source:
+    """Return the source of a processor, which also watches the packages of the interpreter that it names."""
+    if not spec.interpreter:
+        return spec.source
+    packages = Path(spec.interpreter).parent.parent.glob("lib/python3*/site-packages")
+    return replace(spec.source, watch=tuple({*spec.source.watch, *map(str, packages)}))
+
+
+def read(source: Source) -> CodeFiles | None:
+    """Return the present files of a source, or None if its code cannot change."""
+    own = codefiles.read(source)
+    if own is None:
+        return None
+    files = dict(own.files)
+    for name in source.watch:
+        watched = codefiles.read(_as_source(Path(source.path, name)))
+        files |= watched.files if watched else {}
+    return CodeFiles(files)
+
+
+def _as_source(place: Path) -> Source:
+    """Return a source with the files that stand for a file or folder; a command may name any file."""
+    if not os.path.isdir(place):  # noqa: PTH112 - also if it may not be entered
+        return Source(kind=SourceKind.COMMAND, command=(str(place),))
+    packages = {file.parent: file for name in reversed(_METADATA) for file in place.glob(name)}
+    if packages or place.name.endswith("-packages"):
+        return Source(kind=SourceKind.COMMAND, command=tuple(map(str, packages.values())))
+    return Source(kind=SourceKind.PATH, path=str(place))

@@ -1,0 +1,30 @@
+"""The findings about checkouts into which tasks have written."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import WrittenCopy
+from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.text.formatting import plural
+
+_REMEDY = (
+    "other versions and hosts do not see these files, and the copy is kept until you move or delete "
+    f"them; write to an absolute path, such as ${FILES_VARIABLE}"
+)
+
+
+def of_agent(agent: str, copies: Sequence[WrittenCopy]) -> Iterator[Finding]:
+    """Yield one finding for each network; `copies` are ordered by their last write, the latest first."""
+    for network in dict.fromkeys(copy.network for copy in copies):
+        latest, *earlier = (copy for copy in copies if copy.network == network)
+        unnamed = latest.count - len(latest.files)
+        files = ", ".join(latest.files) + (f" and {unnamed:,} more" if unnamed else "")
+        text = (
+            f"tasks of {network} wrote {files} into a copy of their code: {agent}:{latest.folder}"
+        )
+        if earlier:
+            others = ", ".join(copy.folder.rpartition("/")[2] for copy in earlier)
+            text += f", and into {plural(len(earlier), 'earlier version')} beside it: {others}"
+        yield Finding("files", Severity.WARNING, text, _REMEDY, kind="agent", name=agent)

@@ -1,0 +1,4 @@
+"""The name under which tasks find the folder for their own files."""
+
+FILES_VARIABLE = "FLOWCTL_FILES"
+"""The folder of the network on this host; it outlasts versions and renames, and is never pruned."""

@@ -1,0 +1,97 @@
+"""Finds the settings of an imported application whose values are paths. Part of `discovery`."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Collection
+from pathlib import PurePath
+from typing import Any, Iterator
+
+_URL = re.compile(r"(?:file://|[\w+]*sqlite[\w+]*:///)(?!:memory:)([^?]+).*")
+_NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location$")
+"""Names whose values are paths even if they are relative, and nothing exists there yet."""
+_NAME_OF_FILE = re.compile(r"(?i:path|file)$")
+_DEPTH = 4
+_MOST_ITEMS = 1000
+"""A longer list or dictionary holds data, not settings."""
+
+
+def path_settings(given: Collection[str]) -> dict[str, str]:
+    """Return the real path of each setting, without those in the absolute paths `given` by variables."""
+    found: dict[str, str] = {}
+    for name, value in _settings():
+        for inner_name, text in _paths(name, value, _DEPTH):
+            if not any(f"{text}/".startswith(os.path.join(path, "")) for path in given):
+                found.setdefault(inner_name, os.path.realpath(text))
+    return found
+
+
+def _settings() -> Iterator[tuple[str, Any]]:
+    """Yield Django's settings, and then the constants and configurations in the modules of the project."""
+    django = getattr(sys.modules.get("django.conf"), "settings", None)
+    if django is not None and django.configured:
+        names = sorted(filter(str.isupper, dir(django)), key=lambda name: name != "MEDIA_ROOT")
+        yield from ((name, getattr(django._wrapped, name, None)) for name in names)  # noqa: SLF001
+    modules = {name: module for name, module in list(sys.modules.items()) if _is_own(module)}
+    for _, module in sorted(modules.items()):
+        for name, value in list(vars(module).items()):
+            if not name.startswith("__"):
+                yield name, value
+                yield from _attributes(value, modules)
+
+
+def _is_own(module: Any) -> bool:
+    file = getattr(module, "__dict__", {}).get("__file__")
+    if not isinstance(file, str):
+        return False
+    return file.startswith(os.path.join(os.getcwd(), "")) and "site-packages" not in file
+
+
+def _attributes(value: Any, own_modules: Collection[str]) -> list[tuple[str, Any]]:
+    """Return the settings in a Celery or Flask application, or in a class of the project or its object."""
+    # Only `type` is safe with any object: `isinstance` would evaluate a lazy one.
+    kind = value if issubclass(type(value), type) else type(value)
+    bases = {base.__name__ for base in type(value).__mro__}
+    try:
+        if "Celery" in bases:
+            return list(value.conf.table(with_defaults=False, censored=False).items())
+        if "Flask" in bases:
+            return list(value.config.items())
+        if kind.__module__ in own_modules:
+            return [item for item in vars(value).items() if not item[0].startswith("__")]
+    except Exception:  # such as an object with slots
+        return []
+    return []
+
+
+def _paths(name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
+    kind = type(value)
+    if issubclass(kind, PurePath):
+        yield name, str(value)
+    elif kind is str:
+        if path := _path_in(name, value):
+            yield name, path
+    elif kind in (dict, list, tuple) and depth and len(value) <= _MOST_ITEMS:
+        for key, item in list(value.items() if kind is dict else enumerate(value)):
+            if type(key) in (str, int):
+                yield from _paths(f"{name}.{key}", item, depth - 1)
+
+
+def _path_in(name: str, text: str) -> str:
+    """Return the path that a text names; empty if it is something else.
+
+    >>> _path_in("DATABASE_URL", "sqlite:///shop.db?timeout=5"), _path_in("UPLOAD_DIR", "up")
+    ('shop.db', 'up')
+    >>> _path_in("LANGUAGE", "en"), _path_in("API_ROOT", "https://example.org")
+    ('', '')
+    """
+    if not text.isprintable() or len(text) > 1000:
+        return ""
+    if url := _URL.fullmatch(text):
+        return url[1]
+    if ":" in text and not os.path.isabs(text):
+        return ""
+    is_file = _NAME_OF_FILE.search(name) and ("/" in text or os.path.exists(text))
+    return text if os.path.isabs(text) or _NAME_OF_PATH.search(name) or is_file else ""

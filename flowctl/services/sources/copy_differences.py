@@ -1,0 +1,89 @@
+"""What an application would lack or lose in an uploaded copy of its directory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+
+from flowctl.services.sources.probes import Report
+from flowctl.text.formatting import first_of, printable
+
+_DOTENV = re.compile(r"\.env(?:[._-].+)?|.+\.env")
+_WRITTEN = re.compile(
+    r"(?i)(?<![a-z])(?:media|uploads?|downloads?|out(?:put)?|exports?|cache|logs?|logging|te?mp"
+    r"|storages?|data|databases?|db|backups?)(?![a-z])"
+)
+"""A word in the name of a setting for files that tasks write."""
+_TRANSLATIONS = ".mo"
+
+
+class CopyDifferences:
+    """Compares what the import of an application has used with the files that are uploaded."""
+
+    def __init__(self, root: Path, report: Report, uploaded: Collection[str]) -> None:
+        self._root, self._report, self._uploaded = root, report, uploaded
+
+    def fatal(self) -> str:
+        """Return why no copy can work; empty if one may."""
+        if databases := self._inside(self._report.databases):
+            return f"the database {databases[0]} is a file of the project"
+        if modules := self._inside({*self._report.modules} - {*self._uploaded}):
+            return f"the module {modules[0]} is imported, but left out of uploads"
+        return ""
+
+    def dotenv_files(self) -> list[str]:
+        """Return the absolute paths of the files of variables that the import reads, and a copy lacks."""
+        left_out = sorted({*self._report.opened} - {*self._uploaded})
+        return [file for file in left_out if _DOTENV.fullmatch(Path(file).name)]
+
+    def lacking(self, replaced: Collection[str]) -> list[str]:
+        """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
+        return self._inside({*self._report.opened} - {*self._uploaded} - {*replaced})
+
+    def configuration(self) -> str:
+        """Return a phrase about the configuration that a copy would lack; empty if there is none."""
+        files = [
+            file for file in self.lacking(self.dotenv_files()) if not file.endswith(_TRANSLATIONS)
+        ]
+        return f"the import reads {first_of(files)}, which uploads leave out" if files else ""
+
+    def path_settings(self) -> list[str]:
+        """Return the settings for data that would point into a copy, as `NAME (path)`."""
+        found: dict[Path, str] = {}
+        for name, path in self._data_paths():
+            found.setdefault(path, name)
+        folders = found.keys() - {self._root}
+        return [
+            printable(f"{name} ({path.relative_to(self._root)})")
+            for path, name in found.items()
+            if name == "MEDIA_ROOT" or not folders.intersection(path.parents)
+        ]
+
+    def _data_paths(self) -> Iterator[tuple[str, Path]]:
+        """Yield the settings that name a place to write to, or one for which nothing is uploaded."""
+        files = [Path(file) for file in self._uploaded if not Path(file).name.startswith(".git")]
+        filled = {*files, *(folder for file in files for folder in file.parents)}
+        for name, text in self._report.path_settings.items():
+            path = Path(text)
+            is_inside = path == self._root or self._inside([text])
+            if not is_inside or _DOTENV.fullmatch(path.name):
+                continue
+            if _WRITTEN.search(name) or path not in filled:
+                yield name, path
+
+    def _inside(self, files: Iterable[str]) -> list[str]:
+        """Return the relative paths of the files in the project, without installed packages and bytecode."""
+        root = self._root
+        inner = (Path(file).relative_to(root) for file in files if file.startswith(f"{root}/"))
+        return sorted(
+            printable(str(path))
+            for path in inner
+            if not {"site-packages", "__pycache__", ".git"} & {*path.parts}
+            and not path.parent.name.endswith((".egg-info", ".dist-info"))
+            and not any(_is_environment(root / folder) for folder in path.parents[:-1])
+        )
+
+
+def _is_environment(folder: Path) -> bool:
+    return (folder / "conda-meta").exists() or (folder / "pyvenv.cfg").exists()
