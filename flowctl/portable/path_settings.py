@@ -6,6 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import PurePath
 from typing import Any, Iterator
 
@@ -33,7 +34,9 @@ def _settings() -> Iterator[tuple[str, Any]]:
     django = getattr(sys.modules.get("django.conf"), "settings", None)
     if django is not None and django.configured:
         names = sorted(filter(str.isupper, dir(django)), key=lambda name: name != "MEDIA_ROOT")
-        yield from ((name, getattr(django._wrapped, name, None)) for name in names)  # noqa: SLF001
+        for name in names:
+            with suppress(Exception):  # a setting may be computed when it is read
+                yield name, getattr(django, name)
     modules = {name: module for name, module in list(sys.modules.items()) if _is_own(module)}
     for _, module in sorted(modules.items()):
         for name, value in list(vars(module).items()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import sys
 import sysconfig
 import venv
@@ -13,12 +14,15 @@ import pytest
 from msgspec import structs
 
 from agentd.environments import build
+from flowctl.clock import boot_id
 from flowctl.config import dev_instances
 from flowctl.errors import BuildFailed, InvalidInput, RecipeError, Refused
+from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.recipe.editing.form import Setting, with_settings
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, python_flows, recipes
 from tests.projects import write
+from tests.stores import beat
 from tests.unit.agentd.test_environments import assignment
 
 SHOP = {
@@ -82,13 +86,26 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return Path.cwd()
 
 
+@pytest.fixture
+def several_hosts(control: Control) -> Control:
+    for name in ("first", "second"):
+        beat(control.store, name, hostname=socket.gethostname(), boot_id=boot_id(), pid=os.getpid())
+    return control
+
+
+def read_application(target: str, control: Control) -> ProcessorSpec:
+    (found,) = python_flows.read(f"--celery {target}", control=control)
+    (processor,) = found.spec.processors
+    return processor
+
+
 def test_queues_tasks_and_variables_are_found(
-    project: Path, control: Control, monkeypatch: pytest.MonkeyPatch
+    project: Path, control: Control, several_hosts: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(project, SHOP)
     for name in ("shop_database", "SHOP_KEY", "UNRELATED_TOKEN"):
         monkeypatch.setenv(name, "value")
-    (plan,) = applying.plan(control, python_flows.read("--celery shop"))
+    (plan,) = applying.plan(several_hosts, python_flows.read("--celery shop", control=control))
     applying.carry_out(control, [plan])
 
     found = {item.name: item for item in control.store.flows.spec("my-shop").processors}
@@ -116,7 +133,7 @@ def test_queues_tasks_and_variables_are_found(
     assert applying.plan(control, export)[0].changes.is_empty
     monkeypatch.delenv("shop_database")
     with pytest.raises(Refused, match="have shop_database from an earlier apply"):
-        applying.plan(control, python_flows.read("--celery shop.celery:app"))
+        applying.plan(control, python_flows.read("--celery shop.celery:app", control=control))
 
 
 @pytest.mark.slow
@@ -133,13 +150,13 @@ def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
 
 
 @pytest.mark.slow
-def test_a_django_project_keeps_its_sqlite_database(project: Path) -> None:
+def test_a_django_project_keeps_its_sqlite_database(project: Path, several_hosts: Control) -> None:
     settings = "INSTALLED_APPS = ['polls']\nDATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db.sqlite3'}}"
     app = "import os, celery\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'settings')\napp = celery.Celery('site')\napp.autodiscover_tasks()"
     task = "import celery\n@celery.shared_task\ndef count(): pass"
     recipe = "network: n\nsource: {project: ., celery: site_app}"
     write(project, {"settings.py": settings, "site_app.py": app, "polls/__init__.py": "", "polls/tasks.py": task, "r.yaml": recipe})  # fmt: skip
-    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery site_app"))
+    processor = read_application("site_app", several_hosts)
     assert (processor.source.kind, processor.source.path) == ("path", str(project))
     assert "polls.tasks.count" in [socket.task for socket in processor.sockets]
     with pytest.raises(RecipeError) as raised:
@@ -160,6 +177,7 @@ def test_tasks_in_their_directory_run_on_the_interpreter_of_the_import(
     applying.carry_out(control, [plan])
     (processor,) = control.store.flows.processors("tasks")
     assert processor.spec.env["PYTHONPATH"] == str(project / "lib")
+    assert str(packages) in processor.spec.source.watch
     deployment = structs.replace(assignment().deployment, network="tasks", processor="celery")
     (work,) = control.store.fleet.assignments_of([deployment])
     python = build(work, settings=control.settings).python
@@ -191,15 +209,17 @@ def test_a_python_without_the_packages_is_refused(project: Path, keys: str, mess
 
 @pytest.mark.slow
 def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
-    project: Path,
+    project: Path, several_hosts: Control
 ) -> None:
     (write(project, {"tasks.py": SMALL}) / "requirements.txt").unlink()
-    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery tasks"))
+    processor = read_application("tasks", several_hosts)
     assert (processor.source.kind, processor.python) == ("path", sys.executable)
 
 
 @pytest.mark.slow
-def test_groups_and_extras_that_the_code_imports_are_installed(project: Path) -> None:
+def test_groups_and_extras_that_the_code_imports_are_installed(
+    project: Path, several_hosts: Control
+) -> None:
     pyproject = """
 [project]
 dependencies = ["celery"]
@@ -211,8 +231,7 @@ unused = ["django"]
     recipe = "network: n\nsource: {project: ., celery: tasks, extras: [env]}"
     code = f"import dotenv, pytest\n{SMALL}"
     write(project, {"pyproject.toml": pyproject, "tasks.py": code, "r.yaml": recipe})
-    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery tasks"))
-    source = processor.source
+    source = read_application("tasks", several_hosts).source
     assert (source.project, source.extras, source.groups) == (str(project), ("env",), ("dev",))
     (found,) = python_flows.read("r.yaml")
     assert found.spec.processors[0].source.groups == ()

@@ -1,0 +1,199 @@
+"""Where an application runs that is applied without a recipe, and what a copy of it would lose."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl.clock import boot_id
+from flowctl.errors import RecipeError, Refused
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.states import AgentStatus
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, python_flows
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.sources import application_hosts, applications
+from flowctl.services.sources.probes import Description, Report
+from tests.projects import write
+from tests.stores import beat
+
+TASKS = Description(
+    network="shop",
+    default="celery",
+    processors={"celery": {"sockets": {"other-tasks": {"task": "other-tasks"}}}},
+)
+UPLOAD = "network: shop\nsource: {project: ., celery: shop}"
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    files = {"requirements.txt": "celery\n", ".gitignore": "*.conf\nlocal.py\n", "r.yaml": UPLOAD}
+    monkeypatch.chdir(write(tmp_path / "project", files))
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    return Path.cwd()
+
+
+@pytest.fixture
+def found(project: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """The fields of the report that the import gives."""
+    fields: dict[str, Any] = {"description": TASKS, "python": "3.11", "interpreter": sys.executable}
+    monkeypatch.setattr(applications, "probe", lambda *_: Report(**fields))
+    return fields
+
+
+@pytest.fixture
+def servers(control: Control, monkeypatch: pytest.MonkeyPatch) -> Control:
+    """A cluster that other hosts can join, with the agent of this machine."""
+    monkeypatch.setattr(type(control.settings), "shared", True)
+    join_here(control)
+    return control
+
+
+def join_here(control: Control, **fields: Any) -> None:
+    here = {"hostname": socket.gethostname(), "boot_id": boot_id(), "pid": os.getpid()}
+    beat(control.store, "here", **here | fields)
+
+
+def apply(control: Control, place: str = "--celery shop") -> tuple[ProcessorSpec, Plan]:
+    (plan,) = applying.plan(control, python_flows.read(place, control=control))
+    applying.carry_out(control, [plan])
+    return control.store.flows.spec("shop").processors[0], plan
+
+
+def warning(plan: Plan, part: str) -> str:
+    (text,) = (text for text in plan.warnings if part in text)
+    return text
+
+
+def test_one_host_runs_it_in_place_with_the_shell(
+    control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("READ_BY_A_PROGRAM", "value")
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:/opt/tools:/bin")
+    spec, _ = apply(control)
+    assert (spec.source.kind, spec.source.path) == ("path", str(Path.cwd()))
+    assert (spec.python, spec.host, spec.env["PATH"]) == (sys.executable, "", "/opt/tools:/bin")
+    assert "READ_BY_A_PROGRAM" in spec.env_file[0].shell
+
+    monkeypatch.setenv("PATH", "/opt/tools:/bin")
+    _, plan = apply(control)
+    assert (plan.changes.is_empty, plan.warnings) == (True, ())
+    monkeypatch.delenv("READ_BY_A_PROGRAM")
+    assert warning(apply(control)[1], "the tasks lose READ_BY_A_PROGRAM")
+
+
+def test_it_stays_on_its_host_when_another_joins(servers: Control, found: dict[str, Any]) -> None:
+    assert apply(servers)[0].host == "here"
+    beat(servers.store, "second")
+    spec, plan = apply(servers)
+    assert (spec.host, plan.changes.is_empty) == ("here", True)
+    assert "`source: {project: ., celery: shop}`" in warning(plan, "not on second")
+
+    assert apply(servers, "r.yaml")[0].host == ""
+    assert apply(servers)[0].source.kind == "project"
+
+
+def test_another_machine_cannot_point_it_at_its_own_directory(
+    servers: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    apply(servers)
+    monkeypatch.setattr(socket, "gethostname", lambda: "laptop")
+    with pytest.raises(Refused, match="on here, not on this machine"):
+        apply(servers)
+
+
+def test_an_uploaded_one_stays_uploaded(control: Control, found: dict[str, Any]) -> None:
+    apply(control, "r.yaml")
+    assert apply(control)[1].changes.is_empty
+    found["modules"] = [str(Path.cwd() / "local.py")]
+    with pytest.raises(RecipeError) as raised:
+        apply(control)
+    assert "the module local.py is imported" in str(raised.value.problems[0])
+
+
+def test_several_hosts_get_an_upload(servers: Control, found: dict[str, Any]) -> None:
+    beat(servers.store, "second")
+    spec, _ = apply(servers)
+    assert (spec.source.kind, spec.host, "PATH" in spec.env) == ("project", "", False)
+
+
+def test_ignored_configuration_keeps_it_on_this_host_or_is_refused(
+    servers: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    beat(servers.store, "second")
+    found["opened"] = [str(Path.cwd() / name) for name in ("shop.conf", "shop.egg-info/PKG-INFO")]
+    with monkeypatch.context() as patch:
+        patch.setattr(socket, "gethostname", lambda: "laptop")
+        with pytest.raises(Refused, match=r"the import reads shop\.conf, which uploads leave out"):
+            apply(servers)
+    spec, _ = apply(servers)
+    assert (spec.source.kind, spec.host) == ("path", "here")
+    assert "`env_file`" in warning(apply(servers, "r.yaml")[1], "not uploaded: shop.conf;")
+
+
+def test_an_agent_that_could_not_run_it_as_the_shell_does_is_no_single_host(
+    servers: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def is_single(control: Control = servers) -> bool:
+        return application_hosts.read(control, "shop").is_single
+
+    assert is_single()
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "geteuid", lambda: 4711)
+        assert not is_single()
+    restricted = replace(servers.settings, allowed_sources=("project",))
+    assert not is_single(replace(servers, settings=restricted))
+    join_here(servers, boot_id="a clone with the same name")
+    assert not is_single()
+    join_here(servers, status=AgentStatus.STOPPED)  # it did not run in this home
+    assert not is_single()
+
+
+SETTINGS = """
+import os
+from pathlib import Path
+BASE_DIR = Path(__file__).resolve().parent
+SECRET_KEY = "x"
+MEDIA_ROOT = BASE_DIR / "media"
+THUMBNAILS = MEDIA_ROOT / "thumbnails"
+STORAGES = {"default": {"BACKEND": "django.core.files.storage.FileSystemStorage", "OPTIONS": {"location": "private"}}}
+LOCALE_PATHS = [BASE_DIR / "locale"]
+SPOOL = os.environ["SHOP_SPOOL"]
+ELSEWHERE_DIR = "/srv/shop"
+"""
+APPLICATION = """
+import os, celery, django.utils.functional
+os.environ["DJANGO_SETTINGS_MODULE"] = "settings"
+app = celery.Celery("shop", backend="cache+memory://")
+app.conf.beat_schedule_filename = "beat.db"
+DATABASE_URL = "sqlite:///shop.db"
+lazy = django.utils.functional.SimpleLazyObject(lambda: os._exit(1))
+class Config:
+    reports = os.path.join(os.path.dirname(__file__), "reports")
+@app.task
+def add(): pass
+"""
+
+
+@pytest.mark.slow
+def test_the_plan_of_an_upload_names_the_settings_that_point_into_the_copy(
+    project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = {"settings.py": SETTINGS, "shop.py": APPLICATION, "locale/de.po": "", "media/logo": ""}
+    write(project, files | {"reports/.gitkeep": ""})
+    monkeypatch.setenv("SHOP_SPOOL", str(project / "spool"))
+    (recipe,) = python_flows.read("r.yaml")
+    (text,) = (text for text in recipe.warnings if "point into a copy" in text)
+    assert text.partition(": ")[2].partition(";")[0].split(", ") == [
+        "MEDIA_ROOT (media)",
+        "STORAGES.default.OPTIONS.location (private)",
+        "beat_schedule_filename (beat.db)",
+        "DATABASE_URL (shop.db)",
+        "reports (reports)",
+    ]
