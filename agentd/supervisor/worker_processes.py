@@ -48,9 +48,11 @@ from agentd.worker.call.status_file import read_status
 from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
+from flowctl.portable.lasting_folder import FILES_VARIABLE
 from flowctl.process import wakeup
 from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
 from flowctl.system.files import write_atomically
+from flowctl.text.formatting import first_of, printable
 
 _log = logging.getLogger(__name__)
 _ROOT = Path(__file__).resolve().parents[2]
@@ -319,7 +321,13 @@ class WorkerProcesses:
         """Remove the files of a worker that has ended, except its log."""
         if left := processes.kill_family(token):
             _log.warning("worker %s left %d processes, which were killed", name, left)
-        shutil.rmtree(self._path(name, "scratch"), ignore_errors=True)
+        scratch = self._path(name, "scratch")
+        if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
+            _log.warning(
+                "deleting %s from the temporary folder of worker %s; tasks can keep files in $%s",
+                first_of(written), name, FILES_VARIABLE,
+            )  # fmt: skip
+        shutil.rmtree(scratch, ignore_errors=True)
         remove_scratch(token)
         gpu_assignments.release_worker(self.folder, token)
         for ending in ("json", "status", "bell", "code", "canary"):

@@ -247,7 +247,7 @@ def remove(
     ctx: typer.Context,
     hosts: Hosts,
     purge: Annotated[
-        bool, typer.Option("--purge", help="Delete logs and environments, too.")
+        bool, typer.Option("--purge", help="Delete logs, environments and the files of tasks, too.")
     ] = False,
     key: Key = "",
     path: Path = "",

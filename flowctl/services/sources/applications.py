@@ -76,6 +76,7 @@ class Discovery:
             self.unset |= looked_up - environ.keys()
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
+            keys["env"] |= hosts.cluster_variables
             passed = self._inherited(spec, shell, looked_up, hosts)
         else:
             passed = self._passed(spec, shell, looked_up)
@@ -128,6 +129,10 @@ class Discovery:
     ) -> list[str]:
         """Return the variables of the shell for tasks that run as Celery's workers would: all of them."""
         may_store = hosts.stores_secrets and shell_variables.fit_in_secret(shell, os.environ)
+        if shell and not hosts.stores_secrets:
+            self.warnings.append(
+                "to give the tasks all variables of this shell: flowctl secret new-key, and apply again"
+            )
         if not (may_store or self._is_private):
             return self._passed(spec, shell, looked_up)
         files = hosts.applied.env_file if hosts.applied else ()
@@ -210,7 +215,7 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
     """Return the keys with which executors use the directory and the interpreter that the import used."""
     source, folder = spec.source, Path(spec.source.project, spec.source.path)
     paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
-    watched = {*source.watch, *report.configuration}
+    watched = {*source.watch, *report.configuration, *_own_packages(folder, report)}
     keys: dict[str, Any] = {"python": report.python}
     if not (spec.requirements or spec.container.image):
         if spec.python and not spec.interpreter:
@@ -225,6 +230,13 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
         keys["host"] = hosts.pin
     named = {"path": str(folder), **_named(source), "watch": sorted(watched)}
     return keys | {"source": named, "env": _import_path(paths)}
+
+
+def _own_packages(folder: Path, report: Report) -> set[str]:
+    """Return the subfolders with imported modules; many folders of data would end the search before them."""
+    top = os.path.join(folder.resolve(), "")  # noqa: PTH118
+    inner = (file.removeprefix(top) for file in report.modules if file.startswith(top))
+    return {path.partition("/")[0] for path in inner if "/" in path and "-packages/" not in path}
 
 
 def _in_place_sentence(source: Source, report: Report, hosts: Hosts, reason: str) -> str:

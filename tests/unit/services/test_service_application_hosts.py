@@ -76,7 +76,12 @@ def test_one_host_runs_it_in_place_with_the_shell(
 ) -> None:
     monkeypatch.setenv("READ_BY_A_PROGRAM", "value")
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:/opt/tools:/bin")
+    monkeypatch.setenv("FLOWCTL_HOME", "../home")
+    found["modules"] = [
+        str(Path.cwd() / name) for name in ("shop/a.py", "b.py", "v/site-packages/c.py")
+    ]
     spec, _ = apply(control)
+    assert (spec.env["FLOWCTL_HOME"], spec.source.watch) == (f"{Path.cwd()}/../home", ("shop",))
     assert (spec.source.kind, spec.source.path) == ("path", str(Path.cwd()))
     assert (spec.python, spec.host, spec.env["PATH"]) == (sys.executable, "", "/opt/tools:/bin")
     assert "READ_BY_A_PROGRAM" in spec.env_file[0].shell
