@@ -195,6 +195,8 @@ class StateSync(threading.Thread):
         measured = resources.measure_host(self._folder, self._offer())
         offset, extensions = round(host_offset(control.clock)), self._extensions()
         copies = self._written_copies.current(control.settings.paths.cache)
+        if copies and control.has_accounts():  # the accounts of all networks can read a heartbeat
+            copies = tuple(msgspec.structs.replace(copy, files=()) for copy in copies)
         agent = control.store.fleet.beat(
             msgspec.structs.replace(
                 self._description,

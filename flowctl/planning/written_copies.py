@@ -19,12 +19,21 @@ def of_agent(agent: str, copies: Sequence[WrittenCopy]) -> Iterator[Finding]:
     """Yield one finding for each network; `copies` are ordered by their last write, the latest first."""
     for network in dict.fromkeys(copy.network for copy in copies):
         latest, *earlier = (copy for copy in copies if copy.network == network)
-        unnamed = latest.count - len(latest.files)
-        files = ", ".join(latest.files) + (f" and {unnamed:,} more" if unnamed else "")
-        text = (
-            f"tasks of {network} wrote {files} into a copy of their code: {agent}:{latest.folder}"
-        )
+        place = f"{agent}:{latest.folder}"
+        text = f"tasks of {network} wrote {_files(latest)} into a copy of their code: {place}"
         if earlier:
             others = ", ".join(copy.folder.rpartition("/")[2] for copy in earlier)
             text += f", and into {plural(len(earlier), 'earlier version')} beside it: {others}"
         yield Finding("files", Severity.WARNING, text, _REMEDY, kind="agent", name=agent)
+
+
+def _files(copy: WrittenCopy) -> str:
+    """Return the written files for a sentence.
+
+    >>> _files(WrittenCopy(network="shop", folder="/copy", count=2, files=()))
+    '2 files'
+    """
+    if not copy.files:
+        return plural(copy.count, "file")
+    named, others = ", ".join(copy.files), copy.count - len(copy.files)
+    return f"{named} and {others:,} more" if others else named

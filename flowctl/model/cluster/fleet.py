@@ -28,7 +28,7 @@ class WrittenCopy(Struct, frozen=True, kw_only=True):
     count: int
     """The number of new and changed files."""
     files: tuple[str, ...]
-    """The first of their relative paths."""
+    """The first of their relative paths; none in the heartbeats of a cluster with accounts."""
 
 
 class Resources(Struct, frozen=True, kw_only=True):

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from msgspec import Struct
 
+from flowctl.errors import Denied
 from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.model.cluster.requests import CodeQuery, RequestKind
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
@@ -68,7 +70,7 @@ def find_edited(control: Control, network: str, processors: Iterable[ProcessorSp
     agents = _serving_agents(control, network, names) if names else set()
     if not agents:
         return Edited()
-    answers = _ask(control, CodeQuery(network), agents)
+    answers = _request(control, CodeQuery(network), agents)
     silent = agents - {answer.agent for answer in answers}
     return _summarize(answers, names, silent)
 
@@ -81,8 +83,9 @@ def written_copy_warnings(control: Control, changes: Changes) -> Iterator[str]:
     network, left = changes.network, set(_leaving_their_copy(changes))
     copies = {agent.name: agent.resources.written_copies for agent in control.store.fleet.agents()}
     if left and (agents := _serving_agents(control, network, left)):
-        answers = _ask(control, CodeQuery(network, with_copies=True), agents)
-        copies |= {answer.agent: answer.copies for answer in answers if answer.copies is not None}
+        with suppress(Denied):
+            answers = _request(control, CodeQuery(network, with_copies=True), agents)
+            copies |= {item.agent: item.copies for item in answers if item.copies is not None}
     for agent, found in sorted(copies.items()):
         own = [copy for copy in found if copy.network == network]
         yield from (finding.sentence for finding in written_copies.of_agent(agent, own))
@@ -100,7 +103,7 @@ def _leaving_their_copy(changes: Changes) -> Iterator[str]:
             yield before.name
 
 
-def _ask(control: Control, query: CodeQuery, agents: set[str]) -> list[AgentResponse]:
+def _request(control: Control, query: CodeQuery, agents: set[str]) -> list[AgentResponse]:
     kind = RequestKind.EDITED_CODE
     request = OpenRequest(
         control.store, control.clock, kind, query, AgentResponse, lifetime=2 * ANSWER_TIMEOUT

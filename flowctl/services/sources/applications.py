@@ -84,9 +84,8 @@ class Discovery:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
         self.warnings += map(printable, report.description.warnings)
         processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
-        return Application(
-            processors, keys, self.warnings.append, "" if is_in_place else copy.fatal()
-        )
+        local_reason = "" if is_in_place else copy.fatal()
+        return Application(processors, keys, self.warnings.append, local_reason)
 
     def complete(self, spec: NetworkSpec, names: Collection[str]) -> NetworkSpec:
         """Return a network in which these processors are replaced with those of their applications.
@@ -143,7 +142,7 @@ class Discovery:
                 f"tasks get all variables of this shell, stored as the secret {SHELL_SECRET}; "
                 "a recipe with `env_file` chooses them"
             )
-        return shell
+        return shell_variables.inherited(shell, looked_up)
 
     def _passed(self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]) -> list[str]:
         """Return the variables of the shell that an application uses and its tasks get, and report them."""
@@ -265,7 +264,8 @@ def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
         raise Refused(
             f"the tasks run in {applied.source.path} on {applied.host or 'other hosts'}, "
             "not on this machine",
-            remedy=f"apply there, or upload the project by a recipe with `{upload}`",
+            remedy=f"apply there, or write a recipe with `{upload}`; "
+            "if that host is gone: flowctl agent rm NAME",
         )
 
 

@@ -14,18 +14,23 @@ from flowctl.text.formatting import first_of
 
 _OF_SESSION = re.compile(
     r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL|(?:OLD)?PWD|SHLVL|HOSTNAME"
-    r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY|\w*COLOR\w*|COLUMNS|LINES|CI|(?:MAN|INFO)PATH"
+    r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY"
+    r"|COLOR(?:TERM|FGBG)|(?:NO|FORCE|LS|GREP|GCC)_COLORS?|CLICOLOR\w*"
+    r"|COLUMNS|LINES|CI|(?:MAN|INFO)PATH|TERM(?:INAL|INATOR)?(?:_.*|INFO.*|CAP)?"
     r"|(?:LC|XDG|SSH|DBUS|GPG|GIT|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|COVERAGE|FLOWCTL|SUDO)_.*"
-    r"|(?:PYTHON|TERM|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
-    r"|(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
-    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
+    r"|(?:PYTHON|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
+_OF_TERMINALS = re.compile(
+    r"(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
+    r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
+)
+"""Variables that usually differ between two terminals, but whose names an application may use, too."""
 _OF_PROGRAMS = re.compile(
     r"LANG(?:UAGE)?|LC_(?!TERMINAL).*|TZ|TMPDIR|CONDA_PREFIX|XDG_(?:CONFIG|DATA|CACHE|STATE)_HOME"
     r"|PYTHON(?:HASHSEED|UTF8|IOENCODING|WARNINGS|OPTIMIZE|DONTWRITEBYTECODE|TZPATH)"
 )
-"""Those of them that change what programs do on this machine."""
+"""The variables of a session that change what programs do on this machine."""
 _OF_FRAMEWORKS = ("DJANGO_", "CELERY_", "FLASK_", "DYNACONF_", "PG")
 """Beginnings of names that are not looked up by their name, or not in Python."""
 _QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
@@ -39,6 +44,8 @@ def own(environ: Mapping[str, str]) -> list[str]:
 
     >>> own({"PATH": "/bin", "SSH_AUTH_SOCK": "/s", "SQL_HOST": "db", "BASH_FUNC_f%%": ""})
     ['SQL_HOST']
+    >>> own({"TERM": "xterm", "TERMS_URL": "/terms", "LS_COLORS": "", "BRAND_COLOR": "red"})
+    ['BRAND_COLOR', 'TERMS_URL']
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
     return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
@@ -91,6 +98,16 @@ def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:
     """
     prefixes = (*_OF_FRAMEWORKS, *(name for name in looked_up if name.endswith("_")))
     return [name for name in names if name in looked_up or name.startswith(prefixes)]
+
+
+def inherited(names: list[str], looked_up: Collection[str]) -> list[str]:
+    """Return all names, except for those of a terminal that the application does not look up.
+
+    >>> inherited(["AWS_PROFILE", "DESKTOP_URL", "WINDOWID"], {"DESKTOP_URL"})
+    ['AWS_PROFILE', 'DESKTOP_URL']
+    """
+    needed = used(names, looked_up)
+    return [name for name in names if name in needed or not _OF_TERMINALS.fullmatch(name)]
 
 
 def sentence(passed: list[str], shell: Iterable[str]) -> str:
