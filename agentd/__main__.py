@@ -22,6 +22,8 @@ from agentd.daemon import Daemon
 from agentd.execution import worker_timeouts
 from agentd.host.host_extensions import HostExtensions
 from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
+from agentd.host.resources import measure_host
+from agentd.host.written_copies import WrittenCopies
 from agentd.log_server import LogServer
 from agentd.machine.machine import Machine
 from agentd.provisioning.allowed_sources import check_patterns
@@ -136,13 +138,14 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     )
     host_offer = HostOffer(worker_processes.folder, memory=options.memory, gpus=options.gpu_devices)
     extensions = HostExtensions(settings.paths.data / f"extensions-{quote(name)}.json")
+    copies = WrittenCopies(settings.paths.cache, clock)
     state_sync = StateSync(
         opener,
         description,
         inbox,
         clock=clock,
         folder=settings.paths.data,
-        offer=host_offer.current,
+        measure_host=lambda folder: measure_host(folder, host_offer.current(), copies.current()),
         extensions=extensions.current,
         set_requests=log_server.set_requests,
     )

@@ -22,7 +22,6 @@ import msgspec
 from agentd.containers.engine import engine_name, find_engine
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
-from agentd.host.written_copies import WrittenCopies
 from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
@@ -44,7 +43,6 @@ from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request
-from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.model.states import AgentStatus, Desired
 
 if TYPE_CHECKING:
@@ -77,7 +75,7 @@ class StateSync(threading.Thread):
         *,
         clock: Clock,
         folder: Path,
-        offer: Callable[[], Offer] = lambda: NO_OFFER,
+        measure_host: Callable[[Path], Resources] = resources.measure_host,
         extensions: Callable[[], tuple[HostExtension, ...]] = tuple,
         set_requests: Callable[[Sequence[Request]], None] = lambda _requests: None,
     ) -> None:
@@ -87,10 +85,9 @@ class StateSync(threading.Thread):
         self._inbox = inbox
         self._clock = clock
         self._folder = folder
-        self._offer = offer
+        self._measure_host = measure_host
         self._extensions = extensions
         self._set_requests = set_requests
-        self._written_copies = WrittenCopies(clock)
         self._meter = resources.UsageMeter()
         self._measured: dict[str, tuple[float, int]] = {}
         self._updates: dict[tuple[object, ...], Update] = {}
@@ -192,9 +189,9 @@ class StateSync(threading.Thread):
                 self._delete_worker(control, name)
 
     def _beat(self, control: Control, update: ReportAgent) -> None:
-        measured = resources.measure_host(self._folder, self._offer())
+        measured = self._measure_host(self._folder)
         offset, extensions = round(host_offset(control.clock)), self._extensions()
-        copies = self._written_copies.current(control.settings.paths.cache)
+        copies = measured.written_copies
         if copies and control.has_accounts():  # the accounts of all networks can read a heartbeat
             copies = tuple(msgspec.structs.replace(copy, files=()) for copy in copies)
         agent = control.store.fleet.beat(

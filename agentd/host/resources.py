@@ -11,7 +11,7 @@ import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
 from flowctl.clock import SystemClock
-from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources, WrittenCopy
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.services.hosts.host_limits import memory_limit
 from flowctl.system import procfs
@@ -26,7 +26,9 @@ def usable_memory() -> int:
     return total if limit is None else min(total, limit)
 
 
-def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
+def measure_host(
+    folder: Path, offer: Offer = NO_OFFER, copies: tuple[WrittenCopy, ...] = ()
+) -> Resources:
     """Return the resource usage of this host since the last call; disk usage is that of `folder`."""
     memory = psutil.virtual_memory()
     disk = psutil.disk_usage(str(folder))
@@ -43,6 +45,7 @@ def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
         level=AGENT_LEVEL,
         forbidden_engine=forbidden_engine(),
         offer=offer,
+        written_copies=copies,
     )
 
 

@@ -135,22 +135,23 @@ def find(cache: Path, network: str = "") -> tuple[WrittenCopy, ...]:
 class WrittenCopies:
     """The result of the latest search, for the heartbeats of an agent."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, cache: Path, clock: Clock) -> None:
+        self._cache = cache
         self._clock = clock
         self._found: tuple[WrittenCopy, ...] = ()
         self._due = 0.0
 
-    def current(self, cache: Path) -> tuple[WrittenCopy, ...]:
+    def current(self) -> tuple[WrittenCopy, ...]:
         """Return it without waiting; a thread searches again if that is due."""
-        if self._clock.monotonic() >= self._due and (cache / "manifests").exists():
+        if self._clock.monotonic() >= self._due and (self._cache / "manifests").exists():
             self._due = float("inf")
-            threading.Thread(target=self._search, args=(cache,), name="copies", daemon=True).start()
+            threading.Thread(target=self._search, name="copies", daemon=True).start()
         return self._found
 
-    def _search(self, cache: Path) -> None:
+    def _search(self) -> None:
         started = self._clock.monotonic()
         try:
-            self._found = find(cache)
+            self._found = find(self._cache)
         finally:
             now = self._clock.monotonic()
             self._due = now + max(INTERVAL, _PAUSE_FACTOR * (now - started))

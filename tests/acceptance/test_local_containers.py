@@ -14,6 +14,7 @@ import os, time
 
 def price(count):
     print("pricing", count)
+    open(os.environ["FLOWCTL_FILES"] + "/priced", "w").close()
     return [4 * count, os.path.exists("/run/.containerenv"), os.environ["LEVEL"]]
 
 def crash(count):

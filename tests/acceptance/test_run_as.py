@@ -31,7 +31,7 @@ CODE = """
 import getpass, os, subprocess, sys, time
 
 def who(n):
-    print("called")
+    print("called", os.environ["FLOWCTL_FILES"])
     print("by a program", file=sys.stderr)
     subprocess.run("echo from a program > /dev/stdout", shell=True, check=True)
     open("file", "w").close()
@@ -99,7 +99,11 @@ def test_code_runs_as_the_user_of_its_recipe(cluster: Cluster) -> None:
     answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert json.loads(answer) == [NOBODY.pw_uid, NOBODY.pw_gid, "nobody", NOBODY.pw_dir]
     output = cluster.flowctl("show", "call", sent)
-    for line in ("called", "by a program", "from a program"):
+    for line in (
+        f"called {NOBODY.pw_dir}/.local/share/flowctl/files/",
+        "by a program",
+        "from a program",
+    ):
         assert line in output
 
 

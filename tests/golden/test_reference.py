@@ -14,10 +14,18 @@ VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
     "FLOWCTL_ANSWERS": "docs/guides/programs.md",
     "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
+    "FLOWCTL_FILES": "docs/guides/data.md",
     "FLOWCTL_TIME_SCALE": "CONTRIBUTING.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""
-INTERNAL = {"FLOWCTL_EXECUTOR", "FLOWCTL_PRELOAD", "FLOWCTL_REQUIRED", "FLOWCTL_TOKEN"}
+INTERNAL = {
+    "FLOWCTL_EXECUTOR",
+    "FLOWCTL_EXECUTOR_PROGRAM",
+    "FLOWCTL_IMPORT_PATH",
+    "FLOWCTL_PRELOAD",
+    "FLOWCTL_REQUIRED",
+    "FLOWCTL_TOKEN",
+}
 """Variables that flowctl sets for its own processes."""
 
 
