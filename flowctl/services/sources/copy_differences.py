@@ -64,10 +64,11 @@ class CopyDifferences:
         """Yield the settings that name a place to write to, or one for which nothing is uploaded."""
         files = [Path(file) for file in self._uploaded if not Path(file).name.startswith(".git")]
         filled = {*files, *(folder for file in files for folder in file.parents)}
+        lacking = {*self._report.opened} - {*self._uploaded}  # they have their own warning
         for name, text in self._report.path_settings.items():
             path = Path(text)
             is_inside = path == self._root or self._inside([text])
-            if not is_inside or _DOTENV.fullmatch(path.name):
+            if not is_inside or text in lacking or _DOTENV.fullmatch(path.name):
                 continue
             if _WRITTEN.search(name) or path not in filled:
                 yield name, path
