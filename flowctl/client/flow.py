@@ -281,7 +281,7 @@ class Flow:
             recipe = python_flows.place_of(str(recipe), celery=celery, django=django)
         if not recipe:
             raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        found = local.read(recipe)
+        found = local.read(recipe, control)
         for parsed in found:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
