@@ -10,16 +10,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agentd.provisioning import mirrors, projects
-from agentd.provisioning.allowed_sources import SourceRefused
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.git_urls import check_ref, check_url
 from agentd.provisioning.submodules import check_out
 from flowctl.clock import Clock
-from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.snapshots import ReadBlobs
 from flowctl.recipe.syntax.requirements import relative_path, resolve_relative
-from flowctl.text.formatting import first_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,20 +96,7 @@ def _from_git(
         mirror.check_out(commit, checkout, clock=clock)
         has_submodules = bool(mirror.submodules(commit))
     if has_submodules:
-        try:
-            checkout, missing = check_out(
-                url, commit, cache=cache, log=log, clock=clock, allowed=allowed
-            )
-        except SourceRefused:
-            raise
-        except BuildFailed as error:
-            note = f"the repository is used without its submodules: {error}"
-            log.write(note)
-        else:
-            if missing:
-                path = min(missing)
-                note = f"the repository is used without submodule {first_of(sorted(missing))}: {missing[path]}"
-                log.write(note)
+        checkout = check_out(url, commit, cache=cache, log=log, clock=clock, allowed=allowed)
     root = _root(checkout, source, log)
     identity = f"git {checkout.name} {source.path}"
     return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)

@@ -98,16 +98,14 @@ def test_cached_submodules_work_without_their_repositories(made: Repositories) -
 
 
 @pytest.mark.slow
-def test_unfetchable_submodule_is_reported_and_fetched_later(made: Repositories) -> None:
+def test_unfetchable_submodule_fails_the_build_and_is_fetched_later(made: Repositories) -> None:
     lost = made.folder / "rates"
     lost.rename(made.folder / "away")
-    code = fetch(made)
-    assert "without submodule common/rates: git" in code.note
-    assert read(code, "common/common.txt") == "two"
-    assert not Path(code.paths[0], "common/rates").exists()
-    assert fetch(made).paths == code.paths
-    assert "does not appear to be a git repository" in code.note
-    assert read(code, "app.txt") == "three"
+    with pytest.raises(
+        BuildFailed, match=r"^submodule common/rates cannot be fetched: git"
+    ) as caught:
+        fetch(made)
+    assert "does not appear to be a git repository" in str(caught.value)
     (made.folder / "away").rename(lost)
     assert read(fetch(made), "common/rates/rates.txt") == "one"
 
