@@ -56,7 +56,7 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
     command = ["git", *words]
     try:
         done = subprocess.run(
-            command, cwd=folder, env=_environment(), stdin=subprocess.DEVNULL,
+            command, cwd=folder, env=git_environment(), stdin=subprocess.DEVNULL,
             capture_output=True, timeout=timeout, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired as error:
@@ -70,7 +70,7 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
     return done.stdout
 
 
-def _environment() -> dict[str, str]:
+def git_environment() -> dict[str, str]:
     """Return the variables for git, without those by which a git hook names its own repository."""
     own = (
         "GIT_DIR",

@@ -10,14 +10,11 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from heapq import nlargest
 from pathlib import Path
-from typing import NamedTuple
 
-from pathspec import GitIgnoreSpec
-
-from flowctl.errors import InvalidInput, NotText, TooLarge
+from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
-from flowctl.text import texts
+from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
 from flowctl.text.formatting import first_of, size
 
 _NEVER = frozenset({".git", ".hg", ".svn", "__pycache__"})
@@ -36,17 +33,6 @@ _PACKAGE_LIST = re.compile(r".+\.(?:txt|in|toml|lock)|pip\.(?:conf|ini)|Pipfile|
 _LOGIN = re.compile(rb"https?://(?:[^\s/:@]{0,200}:[^\s/@$*{<][^\s/@]{0,4000}|[\w-]{20,200})@")
 """A password or a token in a URL, but no placeholder."""
 _SQLITE = b"SQLite format 3\0"
-_END = "\0"
-"""Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
-
-
-class _Rule(NamedTuple):
-    """A line of a .gitignore."""
-
-    folder: str
-    pattern: re.Pattern[str]
-    is_negated: bool
-    is_for_folders: bool
 
 
 def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()) -> Upload:
@@ -59,7 +45,7 @@ def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Pat
     root = Path(folder).resolve()
     hidden = {os.path.realpath(path) for path in private}
     try:
-        found = _within_limits(root, _walk(root, list(_rules(root, exclude)), hidden))
+        found = _within_limits(root, _walk(root, exclude, hidden))
         files = {
             path: file for path, status in found.items() if (file := _read(root, path, status))
         }
@@ -77,7 +63,7 @@ def file_statuses(
 ) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the absolute path and the status of each file that `read_project` reads; raises OSError."""
     root, hidden = Path(folder).resolve(), {os.path.realpath(path) for path in private}
-    for path, status in _walk(root, list(_rules(root, exclude)), hidden):
+    for path, status in _walk(root, exclude, hidden):
         yield f"{root}/{path}", status
 
 
@@ -93,13 +79,13 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
     if secrets := [path for path, name, content in plain if _is_secret(name, content)]:
         yield (
             f"the upload contains what looks like secrets: {first_of(secrets)}; "
-            "list such files in .gitignore, or use `env_file`"
+            "list such files in .gitignore, or in `exclude` if they are committed, or use `env_file`"
         )
     lists = ((path, content) for path, name, content in plain if _PACKAGE_LIST.fullmatch(name))
     if logins := [path for path, content in lists if _LOGIN.search(content)]:
         yield (
             f"the upload contains a URL with a password or token: {first_of(logins)}; "
-            "put the login of an index or repository into ~/.netrc of each agent"
+            "give the login as a secret in `env`, or in ~/.netrc of each agent"
         )
     if found := sorted(path for path, (_, content) in files.items() if content.startswith(_SQLITE)):
         yield (
@@ -115,22 +101,26 @@ def _is_secret(name: str, content: bytes) -> bool:
 
 
 def _walk(
-    root: Path, excluded: list[_Rule], hidden: Collection[str]
+    root: Path, exclude: Sequence[str], hidden: Collection[str]
 ) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the relative paths of files and links; ignored folders are not entered."""
-    pending, start = [(root, _outer_rules(root))], len(os.path.join(root, ""))  # noqa: PTH118
+    excluded = list(rules_of(root, exclude))
+    start = len(os.path.join(root, ""))  # noqa: PTH118
+    pending = [(root, Ignored.of_project(root))]
     while pending:
-        folder, rules = pending.pop()
-        rules = [*rules, *_rules_in(folder, ".gitignore")]
+        folder, ignored = pending.pop()
         with os.scandir(folder) as listing:
             for entry in listing:
-                is_folder = entry.is_dir(follow_symlinks=False)
                 if entry.name in _NEVER or entry.path in hidden:
                     continue
-                if _is_ignored(entry.path, is_folder, rules + excluded) or _is_environment(entry):
+                is_folder = entry.is_dir(follow_symlinks=False)
+                is_left_out = verdict(entry.path, is_folder, excluded)
+                if is_left_out is None:
+                    is_left_out = ignored.has(entry.path, is_folder=is_folder)
+                if is_left_out or _is_environment(entry):
                     continue
                 if is_folder:
-                    pending.append((Path(entry.path), rules))
+                    pending.append((Path(entry.path), ignored.inside(Path(entry.path))))
                 elif entry.is_symlink() or entry.is_file():
                     with suppress(FileNotFoundError):  # the temporary file of an editor
                         yield entry.path[start:], entry.stat(follow_symlinks=False)
@@ -174,46 +164,3 @@ def _read(root: Path, path: str, status: os.stat_result) -> tuple[FileKind, byte
     if not Path(target).is_relative_to(root):
         return None
     return "link", os.fsencode(os.path.relpath(target, file.parent))
-
-
-def _outer_rules(root: Path) -> list[_Rule]:
-    """Return the rules of the repository around a project, unless they ignore all of it."""
-    folders = [root, *root.parents]
-    top = next((folder for folder in folders if os.path.lexists(folder / ".git")), root)
-    rules = _rules_in(top, ".git/info/exclude")
-    for inner in reversed(folders[: folders.index(top)]):
-        rules += _rules_in(inner.parent, ".gitignore")
-        if _is_ignored(str(inner), True, rules):
-            return []
-    return rules
-
-
-def _rules_in(folder: Path, name: str) -> list[_Rule]:
-    file = folder / name
-    if not file.is_file():
-        return []
-    content = file.read_bytes()
-    try:
-        text = texts.decode(content, str(file))
-    except NotText:
-        text = os.fsdecode(content)  # git compares bytes
-    return list(_rules(folder, re.split(r"\r?\n", text)))
-
-
-def _rules(folder: Path, lines: Iterable[str]) -> Iterator[_Rule]:
-    for line in lines:
-        text = re.sub(r"(?<!\\) +$", "", line)
-        bare = re.sub(r"(^!?|/)\*\*+$", r"\1**/*", text.removesuffix("/"))
-        with suppress(ValueError, re.error):  # in git, an invalid pattern matches nothing
-            for found in GitIgnoreSpec.from_lines([bare + _END]).patterns:
-                if bare and found.regex:
-                    prefix = os.path.join(folder, "")  # noqa: PTH118
-                    yield _Rule(prefix, found.regex, not found.include, text.endswith("/"))
-
-
-def _is_ignored(path: str, is_folder: bool, rules: Sequence[_Rule]) -> bool:
-    """Return whether the last rule that matches a path ignores it."""
-    for folder, pattern, is_negated, is_for_folders in reversed(rules):
-        if (is_folder or not is_for_folders) and pattern.search(path[len(folder) :] + _END):
-            return not is_negated
-    return False

@@ -41,6 +41,7 @@ def uploaded(folder: Path, *exclude: str) -> dict[str, str]:
         ("build/*\n!build/keep.log\n**/er\n", "/a.py\n"),
         ("\ufeff\\#x\r\nsp ace  \r\n# a.py\r\né*\r\n", "*/\n"),
         ("sub/**/a.*\n[a-b].py\n[\n!\n/\n", "**\n!build\n"),
+        ("[[:lower:]].log\nsp[[:space:]]ace\n[[:punct:]]x\n", "[![:digit:]].py\n"),
         ("sub/*\n!sub/deep\n**/build/**/\n", "?.py\n"),
     ],
 )
@@ -57,6 +58,27 @@ def test_the_upload_has_the_files_that_git_would_add(tmp_path: Path, top: str, i
     assert set(uploaded(tmp_path)) == set(without_repository) == expected
     if inside := {path.removeprefix("sub/") for path in expected if path.startswith("sub/")}:
         assert set(uploaded(tmp_path / "sub")) == inside
+
+
+def test_a_committed_file_is_uploaded_although_a_pattern_ignores_it(tmp_path: Path) -> None:
+    need_program("git", SERVERS)
+    names = (
+        "build/kept.py",
+        "build/other.py",
+        "gen/a_pb2.py",
+        "lib/b_pb2.py",
+        "lib/c.log",
+        "own/d",
+    )
+    write(tmp_path, {**dict.fromkeys(names, ""), ".gitignore": "build/\n*_pb2.py\n*.log\nown/\n"})
+    write(tmp_path, {"lib/.gitignore": "*"})
+    for folder, file in ((tmp_path, "build/kept.py"), (tmp_path / "lib", "b_pb2.py")):
+        subprocess.run(["git", "init", "-q"], cwd=folder, check=True)
+        subprocess.run(["git", "add", "--force", file], cwd=folder, check=True)
+    assert set(uploaded(tmp_path)) == {".gitignore", "build/kept.py", "lib/b_pb2.py"}
+    changed = uploaded(tmp_path, "!*_pb2.py", "!own/", "kept.py")
+    assert set(changed) == {".gitignore", "gen/a_pb2.py", "lib/b_pb2.py", "own/d"}
+    assert set(uploaded(tmp_path / "own")) == {"d"}
 
 
 def test_environments_and_excluded_files_are_left_out(tmp_path: Path) -> None:
