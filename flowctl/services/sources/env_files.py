@@ -24,7 +24,10 @@ from flowctl.text.formatting import first_of
 SHELL = "variables of the shell"
 """What plans name instead of a file."""
 _NAME = re.compile(r"[^\s=\0]+")
-_REFERENCE = re.compile(r"\$\{(\w+)(?:(:?)([-?])([^}]*))?\}")
+_REFERENCE = re.compile(r"\$\{(\w+)(?:\}|(:?)([-?+]))")
+"""A whole reference, or its beginning up to the operator."""
+_BRACE = re.compile(r"\$\{|\}")
+_MAX_DEPTH = 20
 _SINGLE_QUOTED = re.compile(r"[^=]*=[ \t]*'")
 
 
@@ -220,16 +223,34 @@ def _entries(text: str, source: str) -> Iterator[tuple[int, str, str | None, boo
             yield line, name, value, bool(_SINGLE_QUOTED.match(written))
 
 
-def _expand(value: str, known: Mapping[str, str], place: str) -> tuple[str, bool]:
+def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) -> tuple[str, bool]:
     """Return a value with its references replaced, and whether each had a value or a default."""
-
-    def insert(found: re.Match[str]) -> str:
-        name, skips_empty, operator, default = found.groups()
-        if name in known and (known[name] or not skips_empty):
-            return known[name]
-        if operator == "?":
+    parts, position, is_complete = [], 0, True
+    while found := _REFERENCE.search(value, position):
+        parts.append(value[position : found.start()])
+        name, skips_empty, operator = found.groups()
+        position = _end_of_word(value, found.end(), place, depth) if operator else found.end()
+        is_set = name in known and bool(known[name] or not skips_empty)
+        if operator == ("+" if is_set else "-"):
+            text, has_values = _expand(value[found.end() : position - 1], known, place, depth + 1)
+        elif operator == "?" and not is_set:
             raise InvalidInput(f"{place}: a required variable is not set", remedy="set it")
-        return default or ""
+        else:
+            text = known[name] if is_set else ""
+            has_values = is_set or bool(operator)
+        parts.append(text)
+        is_complete &= has_values
+    return "".join([*parts, value[position:]]), is_complete
 
-    is_complete = all(found[1] in known or found[3] for found in _REFERENCE.finditer(value))
-    return _REFERENCE.sub(insert, value), is_complete
+
+def _end_of_word(value: str, start: int, place: str, depth: int) -> int:
+    """Return the position after the brace that closes a reference, which may contain others."""
+    if depth >= _MAX_DEPTH:
+        raise InvalidInput(f"{place}: references are nested too deeply")
+    level = 1
+    for brace in _BRACE.finditer(value, start):
+        level += -1 if brace[0] == "}" else 1
+        if not level:
+            return brace.end()
+    remedy = "add it, or put the value in single quotes"
+    raise InvalidInput(f'{place}: a reference lacks its closing "}}"', remedy=remedy)
