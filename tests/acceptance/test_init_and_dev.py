@@ -7,15 +7,17 @@ import re
 import signal
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
 
 from flowctl.config.paths import find_paths
 from flowctl.errors import InvalidInput
-from flowctl.services.hosts import local_daemons
+from flowctl.services.hosts import distribution, local_daemons
 from flowctl.services.local import projects
 from flowctl.system.polling import poll
+from tests.pages import ROOT
 
 FLOWCTL = [sys.executable, "-m", "flowctl"]
 
@@ -42,9 +44,23 @@ def test_init_only_adds_files(
     made = projects.init(root)
     assert [str(file.relative_to(root)) for file in made.files] == created.split()
     assert {file: (root / file).read_text() for file in files} == files
-    assert made.install == ("pip install flowctl-cluster" if files else "")
+    command = f"pip install '{distribution.direct_requirement()}'"
+    assert made.install == (command if files else "")
     assert (made.app.place, projects.find(root)) == (place, made.app)
     assert projects.init(root).files == []
+
+
+def test_the_new_project_names_flowctl_only_with_its_origin(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def dependencies(name: str) -> list[str]:
+        projects.init(tmp_path / name)
+        text = (tmp_path / name / "pyproject.toml").read_text()
+        return list(tomllib.loads(text)["project"]["dependencies"])
+
+    assert dependencies("known") == [f"flowctl-cluster @ {ROOT.as_uri()}"]
+    monkeypatch.setattr(distribution, "distributions", lambda **_: [])
+    assert dependencies("unknown") == []
 
 
 def test_dev_needs_one_app_or_recipe(tmp_path: Path) -> None:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
 
 NAME = "flowctl-cluster"
 """What pip calls flowctl: on the package index, "flowctl" is another program."""
@@ -18,6 +21,20 @@ def find_installed(name: str = NAME) -> Distribution | None:
         return distribution(name)
     except PackageNotFoundError:
         return None
+
+
+def direct_requirement() -> str:
+    """Return a requirement that names where flowctl was installed from; empty if that is unknown or gone."""
+    texts = (found.read_text("direct_url.json") for found in distributions(name=NAME))
+    origin = json.loads(next(filter(None, texts), "{}"))
+    url = origin.get("url", "")
+    if not url or (url.startswith("file:") and not Path(unquote(urlsplit(url).path)).exists()):
+        return ""
+    if control := origin.get("vcs_info"):
+        url = f"{control['vcs']}+{url}@{control['commit_id']}"
+    if folder := origin.get("subdirectory"):
+        url += f"#subdirectory={folder}"
+    return f"{NAME} @ {url}"
 
 
 def conflicting_distributions() -> Iterator[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import keyword
 import re
+import shlex
 import sys
 import tomllib
 from collections.abc import Iterator
@@ -14,13 +16,13 @@ from typing import NamedTuple
 
 from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.snapshots import MAX_FILES
+from flowctl.services.hosts import distribution
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipes import source_text
 from flowctl.services.sources.project_files import file_statuses
 from flowctl.text import texts
 from flowctl.text.formatting import first_of
 
-DISTRIBUTION = "flowctl-cluster"
 _APP = re.compile(r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:flowctl\.)?App\(", re.MULTILINE)
 _IMPORT = re.compile(r"^(?:from|import) flowctl\b", re.MULTILINE)
 _TEST = re.compile(r"(?:^|/)(?:tests?/|test_|conftest\.py)")
@@ -30,8 +32,8 @@ _PYPROJECT = """\
 [project]
 name = "{name}"
 version = "0.1.0"
-requires-python = ">=3.11"
-dependencies = ["flowctl-cluster"]
+requires-python = ">=3.11,<4"
+{dependencies}
 
 [dependency-groups]
 dev = ["pytest"]
@@ -39,6 +41,12 @@ dev = ["pytest"]
 [tool.pytest.ini_options]
 pythonpath = ["."]
 """
+_WITH_FLOWCTL = """\
+# flowctl is on no package index, so this names where it was installed from. Hosts skip it.
+dependencies = [{requirement}]"""
+_WITHOUT_FLOWCTL = """\
+# flowctl is on no package index. Add it with its origin: "flowctl-cluster @ file:///PATH". Hosts skip it.
+dependencies = []"""
 _TASKS = '''\
 """The tasks of {name}. `flowctl dev` runs them, and applies each change that you save."""
 
@@ -154,7 +162,9 @@ def init(folder: Path) -> Initialized:
     files = {tasks: _TASKS.format(name=name), test: _TESTS.format(module=module)}
     optional = {package / "__init__.py": "", root / ".gitignore": _GITIGNORE}
     if not any((root / manifest).exists() for manifest in _MANIFESTS):
-        optional[root / "pyproject.toml"] = _PYPROJECT.format(name=name)
+        optional[root / "pyproject.toml"] = _PYPROJECT.format(
+            name=name, dependencies=_dependencies()
+        )
     files |= {file: text for file, text in optional.items() if not file.exists()}
     _write(files)
     return Initialized(
@@ -199,10 +209,20 @@ def _write(files: dict[Path, str]) -> None:
         raise InvalidInput(f"cannot write {error.filename}: {error.strerror}") from error
 
 
+def _dependencies() -> str:
+    requirement = distribution.direct_requirement()
+    if not requirement:
+        return _WITHOUT_FLOWCTL
+    return _WITH_FLOWCTL.format(requirement=json.dumps(requirement, ensure_ascii=False))
+
+
 def _install_command(root: Path) -> str:
-    if any(DISTRIBUTION in (source_text(str(root / name)) or "") for name in _MANIFESTS):
+    """Return the command that adds flowctl by its origin: on an index, its name could be a stranger's."""
+    if any(distribution.NAME in (source_text(str(root / name)) or "") for name in _MANIFESTS):
         return ""
+    requirement = distribution.direct_requirement()
+    package = shlex.quote(requirement) if requirement else "PATH_OF_FLOWCTL"
     for lock, tool in (("uv.lock", "uv"), ("poetry.lock", "poetry")):
         if (root / lock).exists():
-            return f"{tool} add {DISTRIBUTION}"
-    return f"pip install {DISTRIBUTION}"
+            return f"{tool} add {package}"
+    return f"pip install {package}"
