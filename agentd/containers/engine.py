@@ -117,8 +117,11 @@ def run_for_build(
     log: BuildLog,
     timeout: float,
     shown: Sequence[str] = (),
+    variables: Mapping[str, str] | None = None,
 ) -> str:
     """Run the command that `run_command` returned to its end, and return its output.
+
+    `variables` are the values of those that its options only name.
 
     Raises:
         BuildFailed: it fails or takes too long.
@@ -126,7 +129,7 @@ def run_for_build(
     name = f"flowctl-{secrets.token_hex(8)}"
     labels = (f"--label={OWNER_LABEL}={BUILD}", f"--label={WORKER_LABEL}={os.getpid()}")
     command = [*command[:2], f"--name={name}", *labels, *command[2:]]
-    environment = engine_environment()
+    environment = engine_environment() | dict(variables or {})
     try:
         return run(command, what, log=log, timeout=timeout, env=environment, shown=shown)
     except BuildFailed:

@@ -1,38 +1,34 @@
-"""Packages of processors in containers: pip installs them in the image, into a folder of the cache.
+"""Packages of processors in containers: the tools run in the image, and fill a folder of the cache.
 
-So they fit the Python and the libraries of the image, whatever this host has.
+So the packages fit the Python and the libraries of the image, whatever this host has.
 """
 
 from __future__ import annotations
 
-import importlib.util
 import os
-import sysconfig
-from collections.abc import Iterator
+import re
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from msgspec import structs
 
-from agentd.containers.engine import MOUNT, engine_name, run_command, run_for_build
+from agentd.containers.engine import engine_name, mount_option, run_command, run_for_build
 from agentd.containers.images import Image, has_no_python
 from agentd.containers.interpreter import IN_IMAGE
-from agentd.provisioning.builds import BuildLog, build_once
-from agentd.provisioning.packages import Installation, Packages
+from agentd.provisioning import installation
+from agentd.provisioning.builds import PROXIES, BuildLog, build_once, tool_environment
+from agentd.provisioning.index_settings import IndexSettings
+from agentd.provisioning.installers import Site, bundled_pip
+from agentd.provisioning.packages import Packages
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
+from flowctl.recipe.syntax.requirements import local_package
 
-_INSTALL_SECONDS = 1200.0
-_PIP = """
-import importlib.util, runpy, sys
-if importlib.util.find_spec("pip") is None:
-    sys.path.insert(0, sys.argv[1])
-del sys.argv[1]
-runpy.run_module("pip", run_name="__main__", alter_sys=True)
-"""
-"""Runs the pip of the image; if it has none, that of the wheel which the first argument names."""
-_PASSED = ("PIP_", "http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
-"""Beginnings of the variables of the agent that pip gets."""
+_PASSED = ("PIP_", "UV_INDEX", "UV_EXTRA_INDEX_URL", "POETRY_HTTP_BASIC_")
+"""Beginnings of the variables of the agent that the tools get."""
 
 
 def install(
@@ -43,77 +39,99 @@ def install(
     log: BuildLog,
     clock: Clock,
 ) -> None:
-    """Install requirements into a folder of the cache, unless it exists.
+    """Install packages into a folder of the cache, unless it exists.
 
     Raises:
-        BuildFailed: pip fails, or the image cannot run it.
+        BuildFailed: a tool fails, or the image cannot run it.
     """
 
     def fill(work: Path) -> None:
-        for step in packages.installations:
-            _run_pip(work, step, image, container, log)
-        packages.write_metadata(work)
+        scratch = work.resolve() / "flowctl-build"
+        scratch.mkdir()
+        runner = _Runner(scratch, packages, image, container, log)
+        site = Site(IN_IMAGE, runner.run, tools=scratch / "tools", is_host=False)
+        installation.install(site, scratch / "environment", packages, log, clock)
+        _take_packages(scratch / "environment", work)
+        shutil.rmtree(scratch)
 
     build_once(folder, fill, clock=clock)
 
 
-def _run_pip(
-    work: Path, step: Installation, image: Image, container: Container, log: BuildLog
-) -> None:
-    is_podman = engine_name(image.engine) == "podman"
-    # Of both, the files belong to the user of the agent, who must be able to remove them.
-    user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
-    # Code without a network needs its packages all the same.
-    network = "" if container.network == "none" else container.network
-    target, wheel = f"{MOUNT}/packages", _bundled_pip()
-    command = run_command(
-        image.engine,
-        image.id,
-        structs.replace(
-            container, network=network, user=user, volumes=(f"{work}:{target}",), entrypoint=""
-        ),
-        [
-            *(IN_IMAGE, "-c", _PIP, f"{MOUNT}/{wheel.name}" if wheel else ""),
-            *("install", "--no-input", "--progress-bar=off", "--no-cache-dir"),
-            *("--disable-pip-version-check", "--root-user-action=ignore"),
-            *(f"--target={target}", *step.prepare(work, target)),
-        ],
-        mounts={str(path): str(path) for path in _local(step)}
-        | ({f"{MOUNT}/{wheel.name}": str(wheel)} if wheel else {}),
-        options=[f"--env={name}" for name in os.environ if name.startswith(_PASSED)],
-    )
-    what = "installing the requirements in the image"
-    shown = [
-        engine_name(image.engine),
-        "run",
-        container.image,
-        "pip",
-        "install",
-        "-r",
-        "requirements.txt",
-    ]
-    try:
-        run_for_build(image.engine, command, what, log=log, timeout=_INSTALL_SECONDS, shown=shown)
-    except BuildFailed as error:
-        if has_no_python(error):
-            raise log.fail(
-                f"the image {container.image} contains no python3 to install the requirements",
-                remedy="remove `requirements`, and install the packages when the image is built",
-            ) from error
-        raise
+@dataclass(frozen=True)
+class _Runner:
+    """Runs each program in a new container, which has the folder `scratch` at the same path."""
+
+    scratch: Path
+    packages: Packages
+    image: Image
+    container: Container
+    log: BuildLog
+
+    def run(self, program: Sequence[str], what: str, more: Mapping[str, str], cwd: Path) -> str:
+        host = tool_environment()
+        settings, files = IndexSettings(host).for_container()
+        passed = {
+            name: value
+            for name, value in host.items()
+            if name.startswith(_PASSED) or name.lower() in PROXIES
+        }
+        variables = {**passed, **settings, **more}
+        engine = self.image.engine
+        command = self._command(program, list(variables), [*files, *self._local()], cwd)
+        try:
+            return run_for_build(
+                engine, command, f"{what} in the image", log=self.log, variables=variables,
+                timeout=installation.INSTALL_SECONDS,
+                shown=[engine_name(engine), "run", self.container.image, *program],
+            )  # fmt: skip
+        except BuildFailed as error:
+            if has_no_python(error):
+                raise self.log.fail(
+                    f"the image {self.container.image} contains no python3 to install the requirements",
+                    remedy="remove `requirements`, and install the packages when the image is built",
+                ) from error
+            raise
+
+    def _command(
+        self, program: Sequence[str], names: Sequence[str], files: Sequence[str], cwd: Path
+    ) -> list[str]:
+        # With both engines, the files belong to the user of the agent, who must be able to remove them.
+        is_podman = engine_name(self.image.engine) == "podman"
+        user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
+        # Code without a network needs its packages all the same.
+        network = "" if self.container.network == "none" else self.container.network
+        return run_command(
+            self.image.engine,
+            self.image.id,
+            structs.replace(self.container, network=network, user=user, volumes=(), entrypoint=""),
+            program,
+            mounts={file: file for file in files},
+            options=[
+                mount_option(str(self.scratch), str(self.scratch), is_writable=True),
+                f"--workdir={cwd}",
+                f"--env=XDG_CACHE_HOME={self.scratch}/cache",
+                *(f"--env={name}" for name in names),
+            ],
+        )
+
+    def _local(self) -> Iterator[str]:
+        """Yield the places of this host that contain pip and required packages."""
+        if wheel := bundled_pip():
+            yield str(wheel)
+        for local in filter(None, map(local_package, self.packages.requirements)):
+            path = Path(local.path)
+            yield str(path if path.is_dir() else path.parent)
 
 
-def _local(step: Installation) -> Iterator[Path]:
-    """Yield the folders of this host that contain required packages."""
-    for local in step.local_packages():
-        path = Path(local.path)
-        yield path if path.is_dir() else path.parent
-
-
-def _bundled_pip() -> Path | None:
-    """Return the wheel of pip that comes with the Python of this agent, if it has one."""
-    spec = importlib.util.find_spec("ensurepip")
-    folders = [Path(spec.origin).parent / "_bundled"] if spec and spec.origin else []
-    if shared := sysconfig.get_config_var("WHEEL_PKG_DIR"):
-        folders.append(Path(shared))
-    return next((wheel for folder in folders for wheel in sorted(folder.glob("pip-*.whl"))), None)
+def _take_packages(environment: Path, folder: Path) -> None:
+    """Move the packages and programs of a virtual environment into a folder for the Python of the image."""
+    for item in next(environment.glob("lib/*/site-packages")).iterdir():
+        item.rename(folder / item.name)
+    (folder / "bin").mkdir(exist_ok=True)
+    path = re.escape(os.fsencode(environment))
+    interpreter = re.compile(rb"\A#!(?:/bin/sh\n'''exec' .?)?%b/bin/python.*(?:\n' ''')?" % path)
+    for program in (environment / "bin").iterdir():
+        if program.is_file() and not program.is_symlink():
+            program.write_bytes(interpreter.sub(b"#!/usr/bin/env python3", program.read_bytes()))
+            if not program.name.lower().startswith("activate"):
+                program.rename(folder / "bin" / program.name)

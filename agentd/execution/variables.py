@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -45,6 +46,27 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
         values[variable] = secret_value(assignment, value.secret, key_file)
         secrets.append(values[variable])
     return ExecutorVariables(values, tuple(secrets))
+
+
+def selected_variables(
+    assignment: Assignment, key_file: str, is_selected: Callable[[str], bool]
+) -> dict[str, str]:
+    """Return some of the variables of an executor; other secrets in `env` need no value.
+
+    Raises:
+        Refused, Misconfigured: as `executor_variables`.
+    """
+    spec, values = assignment.processor.spec, dict[str, str]()
+    for file in spec.env_file:
+        values |= _file_values(assignment, file.secret, key_file)
+    for name, value in spec.env.items():
+        if is_selected(name):
+            values[name] = (
+                value
+                if isinstance(value, str)
+                else secret_value(assignment, value.secret, key_file)
+            )
+    return {name: value for name, value in values.items() if is_selected(name)}
 
 
 def _file_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:

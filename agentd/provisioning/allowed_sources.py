@@ -13,19 +13,23 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from agentd.provisioning.index_settings import is_pypi
 from flowctl.config import source_addresses
 from flowctl.config.settings import redact
 from flowctl.errors import BuildFailed, Misconfigured
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import full_name
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.recipe.dependencies.collected import Table, dig
 from flowctl.recipe.syntax.requirements import ARCHIVES, packages, relative_path
 from flowctl.text.formatting import first_of
 
 _PACKAGE = re.compile(r"([A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?)\s*(?:\[[^\]]*\])?\s*(.*)", re.ASCII)
+_PYPI_FILES = "files.pythonhosted.org"
 _NAMED = ("pypi", "command", "image")
 """The kinds of sources that have a name instead of an address."""
 _SEARCH_PATHS = (
@@ -79,19 +83,37 @@ def check_assignment(
         _check(source, allowed)
 
 
-def check_packages(lines: Iterable[str], allowed: Sequence[str]) -> None:
-    """Check the lines of a requirements file of a checkout, whose own files are allowed with it.
+def check_packages(lines: Iterable[str], addresses: Iterable[str], allowed: Sequence[str]) -> None:
+    """Check the requirements and the addresses that the files of a checkout name.
 
     Raises:
         SourceRefused: a package or an index is not allowed.
     """
-    for line in lines if allowed else ():
-        option, _, value = line.partition(" ")
-        if option in ("--index-url", "--extra-index-url", "--find-links", "--trusted-host"):
-            if not value.startswith("./"):
-                _check(value, allowed)
-        elif not line.startswith(("-", "./")):
-            _check(_requirement(line), allowed)
+    for address in addresses:
+        if not is_pypi(address):
+            check_address(address, allowed)
+    for line in lines:
+        check_address(_requirement(line), allowed)
+
+
+def check_locked(entries: Iterable[Table], allowed: Sequence[str]) -> None:
+    """Check entries of a pylock.toml; the files of the checkout are allowed with it.
+
+    Raises:
+        SourceRefused: a package, its index or the place of one of its files is not allowed.
+    """
+    for entry in entries if allowed else ():
+        index = entry.get("index", "")
+        files = [dig(entry, "sdist"), *entry.get("wheels", ())]
+        if index or any(files):
+            _check(f"pypi:{entry['name']}", allowed)
+        if "://" in index and not is_pypi(index):
+            _check(index, allowed)
+        server = _PYPI_FILES if is_pypi(index) else urlsplit(index).netloc
+        for file in (*files, dig(entry, "archive"), dig(entry, "vcs")):
+            url = file.get("url", "")
+            if url and not (server and urlsplit(url).netloc == server):
+                _check(url, allowed)
 
 
 def check_address(address: str, allowed: Sequence[str]) -> None:

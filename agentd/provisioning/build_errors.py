@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 MAX_LENGTH = 500
 _HEAD = re.compile(r"(?:error|fatal): (?!subprocess-exited)(.+)|× (.+)", re.IGNORECASE)  # noqa: RUF001
@@ -18,6 +18,13 @@ _NETWORK = re.compile(r".* connection broken by '.*(Failed to .+?)[\"']*\)': ")
 """A network error that kept pip from finding any version."""
 _NO_LOGIN = re.compile(r"hint: (An index URL .+ \(40[13] \w+\))")
 """Why uv found no version; its error names only the package."""
+_FAILED_PACKAGE = re.compile(r"Failed to (?:download|install|fetch)[\w ]* `([\w.-]+)")
+_NOT_FOUND = re.compile(
+    r"Could not find a version|No solution found|not found in|version solving failed", re.IGNORECASE
+)
+_REFUSED = re.compile(
+    r"\b40[13] (?:Unauthorized|Forbidden|Client Error)|Authorization error|User for "
+)
 _NO_REASON = "Could not read from remote repository."
 """The last line of git after ssh or the server has reported the reason."""
 _NO_ENSUREPIP = "ensurepip is not"
@@ -35,7 +42,29 @@ def reason_in(output: Sequence[str]) -> str:
     if any(_NO_ENSUREPIP in line for line in lines):
         return "the venv module of Python lacks ensurepip: install the package python3-venv"
     for refused in filter(None, map(_NO_LOGIN.match, lines)):
-        return f"{refused[1]}: add the login to ~/.netrc of the user of the agent"[:MAX_LENGTH]
+        return f"{_first_reason(lines)}; {refused[1]}"[:MAX_LENGTH]
+    return _first_reason(lines)
+
+
+def with_indexes(message: str, origins: Mapping[str, str], indexes: Sequence[str]) -> str:
+    """Add to the first line of an error where its package was searched, and how to give a login.
+
+    `origins` has the index of each locked package, and `indexes` are those of all others.
+
+    >>> with_indexes("Failed to download `acme==1`: timeout", {"acme": "https://h/simple"}, [])
+    'Failed to download `acme==1`: timeout (index: https://h/simple)'
+    """
+    first, newline, rest = message.partition("\n")
+    named = _FAILED_PACKAGE.search(first)
+    places = [origins[named[1]]] if named and named[1] in origins else indexes
+    if places and (named or _NOT_FOUND.search(first)):
+        first += f" (index: {', '.join(dict.fromkeys(places))})"
+    if _REFUSED.search(message):
+        first += "; give the login of the index in `env`, or in ~/.netrc of the agent"
+    return first + newline + rest
+
+
+def _first_reason(lines: Sequence[str]) -> str:
     number, head = next(
         ((n, found) for n, line in enumerate(lines) if (found := _head(line))), (0, "")
     )

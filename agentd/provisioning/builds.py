@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import resource
 import shutil
 import signal
@@ -40,10 +41,11 @@ ERROR_CHARACTERS = 8192
 MAX_OUTPUT = 64 << 20
 """A program that prints more is killed: its output is kept in memory and on disk."""
 TOOLS = frozenset(
-    {"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL", "SSH_AUTH_SOCK"}
+    {"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL", "SSH_AUTH_SOCK", "NETRC"}
 )
-PREFIXES = ("LC_", "PIP_", "UV_", "XDG_", "GIT_SSL_", "SSL_CERT_", "CURL_CA_", "REQUESTS_CA_")
+PREFIXES = ("LC_", "PIP_", "UV_", "POETRY_", "XDG_", "GIT_SSL_", "SSL_CERT_", "SSL_CLIENT_", "CURL_CA_", "REQUESTS_CA_")  # fmt: skip
 PROXIES = frozenset({"http_proxy", "https_proxy", "all_proxy", "no_proxy"})
+_URL_PASSWORD = re.compile(r"(://[^\s/:@]*:)[^\s/]+@")
 
 
 class BuildLog:
@@ -77,22 +79,23 @@ class BuildLog:
 
     def redact(self, text: str) -> str:
         """Return text with the secrets removed."""
-        for secret in self._secrets:
+        for secret in sorted(self._secrets, key=len, reverse=True):  # one may contain another
             text = text.replace(secret, "***")
-        return text
+        return _URL_PASSWORD.sub(r"\1***@", text)
 
     def fail(self, what: str, *, remedy: str = "") -> BuildFailed:
         """Return an error with message `what` that refers to this log."""
         return BuildFailed(self.redact(what), log=str(self.path), remedy=remedy)
 
 
-def run(
+def run(  # noqa: PLR0913
     command: Sequence[str],
     what: str,
     *,
     log: BuildLog,
     timeout: float,
     env: Mapping[str, str] | None = None,
+    cwd: Path = Path("/"),
     shown: Sequence[str] = (),
     is_logged: bool = True,
     max_file_size: int = MAX_FILE_SIZE,
@@ -109,7 +112,7 @@ def run(
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            cwd="/",
+            cwd=cwd,
             env=tool_environment() | dict(env or {}),
             start_new_session=True,
             text=True,

@@ -1,100 +1,71 @@
-"""The packages of an environment, from `requirements` and from the files of its code, as runs of an installer."""
+"""What an environment is made of: the `requirements` of a processor, and the dependencies of its code."""
 
 from __future__ import annotations
 
 import hashlib
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 
 from agentd.provisioning.allowed_sources import check_packages
-from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.build_variables import BuildVariables, ReadVariables
+from agentd.provisioning.builds import BuildLog, tool_environment
 from agentd.provisioning.codefiles import package_digest
 from agentd.provisioning.git_urls import passwords
+from agentd.provisioning.project_install import Project
 from agentd.provisioning.sources import Code, inside, locate_packages
-from flowctl.errors import BuildFailed
+from flowctl.errors import BuildFailed, Misconfigured, Refused
 from flowctl.model.networks.flow import Source
 from flowctl.recipe.dependencies import detect
-from flowctl.recipe.dependencies.collected import Dependencies
-from flowctl.recipe.syntax.requirements import (
-    LocalPackage,
-    local_package,
-    relative_path,
-    resolve_relative,
-)
+from flowctl.recipe.dependencies.collected import Dependencies, normal
 from flowctl.text import texts
 
-_LINKS = "--find-links ./"
-_BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "requirements*.txt", "requirements/*.txt", "*.whl", "*.tar.gz")  # fmt: skip
-"""The files of a folder whose change requires that its packages are installed again."""
+_BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "requirements*.txt", "requirements/*.txt")  # fmt: skip
+"""The files of a folder whose change requires that its package is installed again."""
+_DISTRIBUTIONS = (".whl", ".tar.gz")
+"""Endings of the files that tools may find in a folder of the project."""
 _NATIVE = (".c", ".cc", ".cpp", ".cxx", ".h", ".hpp", ".pyx", ".pxd", ".pxi", ".rs", ".f90")
-"""Endings of the sources of extension modules; the same holds for them."""
+"""Endings of the sources of extension modules."""
 _BUILD_OUTPUT = ("build", "target", "__pycache__")
-
-
-@dataclass(frozen=True)
-class Installation:
-    """One run of an installer."""
-
-    lines: tuple[str, ...]
-    """The content of its requirements file."""
-    is_pinned: bool = False
-    constraints: tuple[str, ...] = ()
-
-    def local_packages(self) -> Iterator[LocalPackage]:
-        """Yield the folders and files of this host that it installs from."""
-        lines = (line.removeprefix("--find-links ") for line in self.lines)
-        return filter(None, (local_package(line) for line in lines if not line.startswith("-")))
-
-    def prepare(self, work: Path, seen_as: str = "") -> list[str]:
-        """Write its files into `work`, which the installer may see at another path; return its arguments."""
-        arguments = ["--no-deps"] * self.is_pinned
-        arguments += ["--require-hashes"] * any("--hash=" in line for line in self.lines)
-        files = ("-c", "constraints.txt", self.constraints), ("-r", "requirements.txt", self.lines)
-        for option, name, lines in files:
-            if lines:
-                (work / name).write_text("".join(f"{line}\n" for line in lines))
-                arguments += [option, f"{seen_as or work}/{name}"]
-        return arguments
 
 
 @dataclass(frozen=True)
 class Packages:
     """What an environment contains, and the import path of its code."""
 
-    installations: tuple[Installation, ...]
-    versions: dict[str, str]
-    """The packages that are imported from the checkout."""
-    entry_points: dict[str, str]
-    paths: tuple[str, ...]
+    project: Project
     requirements: tuple[str, ...]
     """Those of the processor."""
+    variables: BuildVariables
+    paths: tuple[str, ...]
     inputs: tuple[object, ...]
     """Together with `requirements`, equal for equal packages, whatever else changes in the code."""
 
     @property
-    def is_empty(self) -> bool:
-        """Whether there is nothing to install."""
-        return not (self.installations or self.versions)
+    def needs_tool(self) -> bool:
+        """Whether there may be anything to install."""
+        return bool(self.requirements) or self.project.needs_tool
 
-    def write_metadata(self, site: Path) -> None:
-        """Let `importlib.metadata` find the packages that are imported from the checkout."""
-        for name, version in self.versions.items():
-            stem = name.replace("-", "_")
-            if not any(site.glob(f"{stem}-*.dist-info")):
-                (folder := site / f"{stem}-{version}.dist-info").mkdir()
-                text = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
-                (folder / "METADATA").write_text(text)
-                if name in self.entry_points:
-                    (folder / "entry_points.txt").write_text(self.entry_points[name], "utf-8")
+    @property
+    def is_empty(self) -> bool:
+        """Whether the code needs no environment."""
+        return not (self.needs_tool or self.project.found.imported)
 
 
 class CodePackages:
     """Reads the needs of the code of one build."""
 
-    def __init__(self, source: Source, code: Code, cache: Path, log: BuildLog) -> None:
+    def __init__(
+        self,
+        source: Source,
+        code: Code,
+        cache: Path,
+        log: BuildLog,
+        read_variables: ReadVariables = lambda _is_wanted: {},
+    ) -> None:
         self._source, self._code, self._cache, self._log = source, code, cache, log
+        self._read_variables = read_variables
         self._checkout = cache / "checkouts" / code.checkout
 
     def required_python(self) -> str:
@@ -106,95 +77,110 @@ class CodePackages:
 
         Raises:
             InvalidInput: a file of the code is invalid.
-            BuildFailed: a path does not exist, or this host does not allow a package.
+            BuildFailed: a path or a secret does not exist, or this host does not allow a package.
         """
+        source = self._source
         own = locate_packages(lines, self._code, self._cache, self._log)
-        found = detect.read_dependencies(self._source, self._read, python)
-        steps = list(_installations(found))
-        listed = [line for step in steps for line in (*step.lines, *step.constraints)]
-        self._log.hide(
-            [secret for line in listed for word in line.split() for secret in passwords(word)]
+        found = detect.read_dependencies(source, self._read, python)
+        project = Project(
+            self._checkout, found, normal(source.extras), normal(source.groups), allowed
         )
-        check_packages(listed, allowed)
-        for line in (
-            *found.warnings,
-            *filter(None, [found.outdated, found.file and f"dependencies: {found.file}"]),
-        ):
-            self._log.write(line)
+        variables = self._variables(found, own, is_needed=bool(own) or project.needs_tool)
+        if allowed:
+            self._check_allowed(found, variables, allowed)
+        for line in (*found.warnings, found.outdated, found.file and f"dependencies: {found.file}"):
+            if line:
+                self._log.write(line)
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
-        if steps or found.versions:
-            inputs += [
-                steps,
-                found.versions,
-                *filter(None, [found.entry_points]),
-                *(self._local_digest(path, found) for path in map(_local, listed) if path),
-            ]
-        located = [replace(step, lines=tuple(map(self._locate, step.lines))) for step in steps]
+        if project.needs_tool or found.imported:
+            inputs.append(self._digest(project))
+        inputs += variables.identity()
         folders = (inside(self._checkout, folder, self._log) for folder in found.folders)
-        paths = dict.fromkeys(
-            [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
-        )
-        installations = (*located, *([Installation(own)] if own else []))
-        return Packages(
-            installations, found.versions, found.entry_points, tuple(paths), own, tuple(inputs)
-        )
+        paths = [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
+        return Packages(project, own, variables, tuple(dict.fromkeys(paths)), tuple(inputs))
+
+    def _variables(
+        self, found: Dependencies, own: Sequence[str], *, is_needed: bool
+    ) -> BuildVariables:
+        """Return the variables of the build, and keep all passwords out of its log."""
+        lines = [*own, *(line.text for lines in found.lines.values() for line in lines)]
+        try:
+            variables = BuildVariables(self._read_variables if is_needed else lambda _: {}, lines)
+        except (Refused, Misconfigured) as error:
+            raise BuildFailed(error.message, remedy=error.remedy) from error
+        named = (*own, *found.requirements, *found.constraints, *found.addresses)
+        words = " ".join([*named, *tool_environment().values()]).split()
+        self._log.hide([secret for word in words if "://" in word for secret in passwords(word)])
+        self._log.hide(list(variables.secrets()))
+        for name in variables.missing():
+            self._log.write(
+                f"the requirements refer to {name}, which is not in `env` or `env_file`"
+            )
+        return variables
+
+    def _check_allowed(
+        self, found: Dependencies, variables: BuildVariables, allowed: Sequence[str]
+    ) -> None:
+        """Check what the files name, with the values that the tools insert."""
+
+        def read(path: str) -> str | None:
+            text = self._read(path)
+            return variables.expanded(text) if text and path in found.lines else text
+
+        seen = detect.read_dependencies(self._source, read, found.python)
+        addresses = [*seen.addresses, *variables.indexes()]
+        check_packages([*seen.requirements, *seen.constraints], addresses, allowed)
 
     def _read(self, path: str) -> str | None:
         file = (self._checkout / path).resolve()
         is_there = file.is_relative_to(self._checkout.resolve()) and file.is_file()
         return texts.decode(file.read_bytes(), path) if is_there else None
 
-    def _locate(self, line: str) -> str:
-        if line.startswith(_LINKS):
-            return f"--find-links {inside(self._checkout, _local(line), self._log).as_uri()}"
-        return resolve_relative(str(self._checkout), line) if _local(line) else line
+    def _digest(self, project: Project) -> str:
+        """Return a digest of everything that the tool reads, and of what is checked while it runs."""
+        found = project.found
+        lines = {file: [line.text for line in lines] for file, lines in found.lines.items()}
+        selection = (found.tool.value, found.project, project.extras, project.groups)
+        allowed = tuple(project.allowed) if found.is_locked else ()
+        digest = hashlib.sha256(repr((selection, found.settings, lines, allowed)).encode())
+        for file in _source_files(self._checkout, skipped=()) if project.needs_tool else ():
+            if file.name.endswith(_DISTRIBUTIONS):
+                digest.update(bytes(file.relative_to(self._checkout)) + file.read_bytes())
+        for path in sorted({*found.installed, *found.compiled, *found.dynamic}):
+            digest.update(b"\0".join(self._built_contents(path, found)))
+        return digest.hexdigest()
 
-    def _local_digest(self, path: str, found: Dependencies) -> str:
+    def _built_contents(self, path: str, found: Dependencies) -> Iterator[bytes]:
+        """Yield what decides the result of building a folder or an archive."""
         place = inside(self._checkout, path, self._log)
         if not place.exists():
             raise BuildFailed(f'dependencies: there is no "{path}", or it is not uploaded')
-        files = (
-            [place]
-            if place.is_file()
-            else [file for name in _BUILD_FILES for file in sorted(place.glob(name))]
-        )
-        contents = [file.read_bytes() for file in files]
-        is_compiled = path.removeprefix("./") in found.compiled
-        for file in _source_files(place):
-            if is_compiled or file.suffix.lower() in _NATIVE:
-                contents += [bytes(file.relative_to(place)), file.read_bytes()]
-        return hashlib.sha256(b"\0".join(contents)).hexdigest()
+        if place.is_file():
+            yield place.read_bytes()
+            return
+        yield from (file.read_bytes() for name in _BUILD_FILES for file in sorted(place.glob(name)))
+        is_imported = Path(found.home).is_relative_to(path)
+        for file in _source_files(place, skipped=_BUILD_OUTPUT):
+            if path in found.compiled or file.suffix.lower() in _NATIVE:
+                yield bytes(file.relative_to(place))
+                content = file.read_bytes()
+                if not (is_imported and _is_plain_module(file, content)):
+                    yield content
 
 
-def _source_files(top: Path) -> Iterator[Path]:
-    """Yield the files of a package, without those that its build writes into the checkout."""
+def _is_plain_module(file: Path, content: bytes) -> bool:
+    """Return whether a file is Python code that takes no part in a build."""
+    return file.suffix == ".py" and "build" not in file.name and b"cffi" not in content
+
+
+def _source_files(top: Path, skipped: Sequence[str]) -> Iterator[Path]:
+    """Yield the files of a folder, without those that a build may have written there."""
     for folder, below, names in os.walk(top):
         below[:] = sorted(
-            name
-            for name in below
-            if name not in _BUILD_OUTPUT and name[0] != "." and not name.endswith(".egg-info")
+            name for name in below if name not in skipped and not name.endswith(".egg-info")
         )
         for file in (Path(folder, name) for name in sorted(names)):
             is_generated = file.suffix in (".c", ".cpp") and f"{file.stem}.pyx" in names
             if not (is_generated or file.is_symlink()):
                 yield file
-
-
-def _local(line: str) -> str:
-    """Return the path in the checkout that a line of a requirements file names, if any."""
-    if line.startswith("-"):
-        return line.partition(" ")[2] if line.startswith(_LINKS) else ""
-    return relative_path(line) if line.startswith("./") else ""
-
-
-def _installations(found: Dependencies) -> Iterator[Installation]:
-    """Yield the runs of the installer; pip refuses lines with and without hashes in one file."""
-    options = tuple(dict.fromkeys(found.options))
-    for index, lines in found.pinned.items():
-        for has_hash in (True, False):
-            if part := [line for line in lines if ("--hash=" in line) == has_hash]:
-                extra = [f"--extra-index-url {index}"] if index else []
-                yield Installation((*options, *extra, *part), is_pinned=True)
-    if found.packages:
-        yield Installation((*options, *found.packages), constraints=tuple(found.constraints))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import faulthandler
 import os
 import signal
+import site
 import socket
 import sys
 import time
@@ -40,6 +41,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     if setup.get("packages"):  # in a container, programs find its packages through these variables
         _prepend("PATH", f"{setup['packages']}/bin")
         _prepend("PYTHONPATH", setup["packages"])
+        site.addsitedir(setup["packages"])  # for its .pth files
     provide_flowctl()
     if setup["kind"] == "command":
         from .programs import Command  # its imports take time

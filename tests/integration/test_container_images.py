@@ -17,10 +17,12 @@ from agentd.containers import images
 from agentd.containers.engine import find_engine
 from agentd.containers.packages import install
 from agentd.provisioning.builds import BuildLog
-from agentd.provisioning.packages import Installation, Packages
+from agentd.provisioning.packages import CodePackages, Packages
+from agentd.provisioning.sources import Code
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container, Pull
+from flowctl.model.networks.source import Source, SourceKind
 from tests import wheels
 from tests.servers.debian_packages import archive
 from tests.servers.podman import Podman
@@ -190,8 +192,9 @@ def test_no_container_of_a_failed_check_remains(
     assert engine.run("ps", "--all", "--quiet", f"--filter=ancestor={image}") == ""
 
 
-def packages(requirement: str) -> Packages:
-    return Packages((Installation((requirement,)),), {}, {}, (), (requirement,), ())
+def packages(host: Host, requirement: str) -> Packages:
+    needs = CodePackages(Source(kind=SourceKind.CODE), Code("code"), host.cache, host.log)
+    return needs.packages([requirement], "3.11.0", ())
 
 
 def test_packages_are_installed_for_the_image(engine: Podman, host: Host, tmp_path: Path) -> None:
@@ -200,9 +203,15 @@ def test_packages_are_installed_for_the_image(engine: Podman, host: Host, tmp_pa
     wheel = wheels.wheel(tmp_path)
     folder = host.cache / "venvs" / "x"
     install(
-        folder, packages(f"tinypkg @ file://{wheel}"), image, container, host.log, SystemClock()
+        folder,
+        packages(host, f"tinypkg @ file://{wheel}"),
+        image,
+        container,
+        host.log,
+        SystemClock(),
     )
     assert "ANSWER = 42" in (folder / "tinypkg.py").read_text()
+    assert (folder / "bin/tiny").read_text().startswith("#!/usr/bin/env python3\n")
 
 
 def test_packages_need_python_in_the_image(engine: Podman, host: Host) -> None:
@@ -211,7 +220,7 @@ def test_packages_need_python_in_the_image(engine: Podman, host: Host) -> None:
     with pytest.raises(BuildFailed, match="contains no python3 to install") as raised:
         install(
             host.cache / "venvs" / "x",
-            packages("tinypkg"),
+            packages(host, "tinypkg"),
             image,
             container,
             host.log,

@@ -1,1 +1,1 @@
-"""The packages that a project needs, read from its lock file, pyproject.toml or requirements.txt. Pure."""
+"""Which tool installs the packages of a project, and what plans and import paths need to know of them. Pure."""

@@ -1,4 +1,4 @@
-"""The result of reading the dependencies of a project, and what all readers share."""
+"""What is known of the dependencies of a project before its tool has run."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ import re
 import tomllib
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from packaging.markers import Marker
 from packaging.utils import canonicalize_name
 
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.naming import nearest
-from flowctl.recipe.syntax.requirements import line_problem
 
 Table = Mapping[str, Any]
+FLOWCTL_NAMES = ("flowctl", "flowctl-cluster")
 _FLOWCTL = re.compile(
     r"flowctl([-_.]cluster)?(?![\w.-])|\S*#egg=flowctl[-_]cluster"
     r"|\S*/flowctl([-_]cluster)?(-\d[^/]*|\.git|/)?($|[\s@#\[;])",
@@ -29,9 +30,47 @@ _SELECTION = re.compile(
 _parse = lru_cache(16)(tomllib.loads)
 
 
+class Tool(StrEnum):
+    """What reads the file that lists the dependencies."""
+
+    UV = "uv"
+    POETRY = "poetry"
+    PYLOCK = "pylock"
+    PIP = "pip"
+    UV_PIP = "uv pip"  # a requirements file with packages that have settings of uv
+    ANY = "any"  # standard metadata, which means the same to pip and uv
+
+
+class Line(NamedTuple):
+    """A line of a requirements file, as the installer gets it."""
+
+    number: int
+    text: str
+    is_requirement: bool = False
+    """False for options and constraints."""
+
+    @property
+    def has_hash(self) -> bool:
+        """Whether it makes pip demand hashes of all packages."""
+        return bool(re.search(r"\s--hash[=\s]|^--require-hashes$", self.text))
+
+
+@dataclass
+class LocalProject:
+    """A package that is imported from the code, so that edits need no build."""
+
+    version: str
+    entry_points: str
+    """The content of its `entry_points.txt`."""
+    is_required: bool = False
+    """Whether a requirements file needs it."""
+    requires: list[str] = field(default_factory=list)
+    """What it needs in that case, with the selected extras."""
+
+
 @dataclass
 class Dependencies:
-    """What to install and to import. Paths are relative to the top of the project or repository."""
+    """What a tool is to install, and what is imported. Paths are relative to the top of the project or repository."""
 
     read: Callable[[str], str | None]
     """Returns the text of a file, or None if there is none."""
@@ -40,21 +79,35 @@ class Dependencies:
     file: str = ""
     home: str = "."
     """The folder of the code of the processor."""
-    pinned: dict[str, list[str]] = field(default_factory=dict)
-    """Requirements whose own dependencies are listed too, by their index; the default one is empty."""
-    packages: list[str] = field(default_factory=list)
-    """Requirements that the installer resolves."""
+    tool: Tool = Tool.ANY
+    project: str = "."
+    """The folder of the pyproject.toml whose extras and groups are selected."""
+    top: str = "."
+    """The folder in which the tool runs: that of the lock file or the workspace."""
+    is_locked: bool = False
+    settings: dict[str, object] = field(default_factory=dict)
+    """What the tool reads, by file; if it changes, the packages are installed again."""
+    lines: dict[str, list[Line]] = field(default_factory=dict)
+    """The requirements files for the installer."""
+    requirements: list[str] = field(default_factory=list)
+    """The packages that the files name, where there is no lock file."""
     constraints: list[str] = field(default_factory=list)
-    options: list[str] = field(default_factory=list)
-    """Lines of a requirements file such as `--index-url URL`."""
+    addresses: list[str] = field(default_factory=list)
+    """The indexes, repositories and remote files that they name."""
+    locked: dict[str, list[str]] = field(default_factory=dict)
+    """The versions in the lock file of the packages that may be needed."""
+    skipped: set[str] = field(default_factory=lambda: set(FLOWCTL_NAMES))
+    """Names that are not installed: flowctl, what only it needs, and paths outside of the project."""
     folders: list[str] = field(default_factory=list)
-    """The import path of the packages in the project. They are not installed, so edits need no build."""
-    versions: dict[str, str] = field(default_factory=dict)
-    """The versions of these packages by name, for `importlib.metadata`."""
-    entry_points: dict[str, str] = field(default_factory=dict)
-    """The content of `entry_points.txt` of those that have any."""
+    """The import path of the packages in the project."""
+    imported: dict[str, LocalProject] = field(default_factory=dict)
+    """These packages by name."""
+    installed: set[str] = field(default_factory=set)
+    """The folders and archives of the project that the tool installs."""
     compiled: list[str] = field(default_factory=list)
-    """The folders of packages with extension modules: they are installed, and again after each edit."""
+    """The folders of packages with extension modules."""
+    dynamic: list[str] = field(default_factory=list)
+    """The folders of packages whose dependencies a tool gets from their build backend."""
     warnings: list[str] = field(default_factory=list)
     outdated: str = ""
     """How the lock file fails pyproject.toml. Plans refuse that; code that is applied keeps running."""
@@ -65,6 +118,13 @@ class Dependencies:
             return _parse(self.read(file) or "")
         except tomllib.TOMLDecodeError as error:
             raise InvalidInput(f"{file} is not valid TOML: {error}") from error
+
+    def exists(self, file: str) -> bool:
+        """Return whether the code has a file, which may be binary."""
+        try:
+            return self.read(posixpath.normpath(file)) is not None
+        except NotText:
+            return True
 
     def applies(
         self, marker: str, extras: Collection[str] = (), groups: Collection[str] = ()
@@ -85,26 +145,12 @@ class Dependencies:
         found = posixpath.normpath(posixpath.join(folder, path))
         if not found.startswith("/") and found.split("/")[0] != "..":
             return found
+        if name:
+            self.skipped.add(canonicalize_name(name))
         self.warnings.append(
             f"{self.file}: {name or path} is outside of the project and is not installed"
         )
         return None
-
-    def pin(self, line: str, hashes: Iterable[str] = (), index: str = "") -> None:
-        """Add a requirement that is installed without its dependencies."""
-        strong = sorted({text for text in hashes if re.fullmatch(r"sha(256|384|512):\w+", text)})
-        self.check(line)
-        if not re.fullmatch(r"https?://\S+", index) or re.match(
-            r"https://pypi\.(python\.)?org/", index
-        ):
-            index = ""  # the host decides where packages of PyPI come from
-        self.pinned.setdefault(index, []).append(" --hash=".join([line, *strong]))
-
-    def check(self, line: str) -> str:
-        """Return a requirement, unless installers would refuse it or read options in it."""
-        if problem := line_problem(line):
-            raise ValueError(problem)
-        return line
 
 
 def is_flowctl(requirement: str) -> bool:
@@ -143,7 +189,6 @@ def dig(table: Table, *keys: str) -> Any:
     return table
 
 
-def git_line(name: str, url: str, ref: str, folder: str) -> str:
-    """Return the requirement for a package in a git repository."""
-    url = re.sub(r"^(\w+@[\w.-]+):", r"ssh://\1/", url.removeprefix("git+"))
-    return f"{name} @ git+{url}{f'@{ref}' * bool(ref)}{f'#subdirectory={folder}' * bool(folder)}"
+def name_in(requirement: str) -> str:
+    """Return the normalized name with which a requirement begins."""
+    return canonicalize_name(re.split(r"[^\w.-]", requirement)[0])

@@ -1,4 +1,4 @@
-"""Find the file that lists the dependencies of a source, and read it."""
+"""Find the file that lists the dependencies of a source, and the tool that reads it."""
 
 from __future__ import annotations
 
@@ -7,16 +7,22 @@ import re
 import tomllib
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from itertools import chain
 from pathlib import PurePosixPath
 
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import AUTO, Source
-from flowctl.recipe.dependencies import locks, pyproject
-from flowctl.recipe.dependencies.collected import Dependencies, dig, normal
-from flowctl.recipe.dependencies.unlocked import UnlockedReader
+from flowctl.recipe.dependencies import locks, pyproject, unlocked
+from flowctl.recipe.dependencies.collected import (
+    Dependencies,
+    Tool,
+    dig,
+    is_flowctl,
+    name_in,
+    normal,
+)
+from flowctl.recipe.dependencies.requirement_files import RequirementFiles
 
 _LOCKS = ("uv.lock", "poetry.lock", "pylock.toml")
 _POETRY = ("tool", "poetry")
@@ -61,9 +67,10 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
         if found.file and read(found.file) is None:
             raise ValueError("there is no such file, or it is not uploaded")
         _read_file(found, folder, extras, groups)
+        _add_tool_settings(found)
     if not found.file:
-        found.versions.clear()  # without packages it needs no environment
-        found.entry_points.clear()
+        found.imported.clear()  # without packages it needs no environment
+        found.compiled.clear()
     if source.module.startswith("src."):  # then it is a package, whose modules must not hide others
         found.folders = [
             path for path in found.folders if path != posixpath.normpath(f"{folder}/src")
@@ -95,8 +102,14 @@ def optional_parts(
 
 
 def _names(found: Dependencies) -> set[str]:
-    lines = chain(found.packages, *found.pinned.values())
-    return set(normal(re.split(r"[^\w.-]", line)[0] for line in lines))
+    return {*found.locked, *map(name_in, found.requirements)}
+
+
+def is_workspace_of(text: str, member: str) -> bool:
+    """Return whether the text of a pyproject.toml declares a uv workspace with this folder."""
+    with suppress(ValueError, AttributeError, TypeError):  # the file may belong to something else
+        return pyproject.is_member(tomllib.loads(text), member)
+    return False
 
 
 def check_workspace(found: Dependencies, outer: str, top: str, member: str) -> None:
@@ -105,34 +118,56 @@ def check_workspace(found: Dependencies, outer: str, top: str, member: str) -> N
     Raises:
         InvalidInput: the project, which is the folder `member` of the workspace, needs another member.
     """
-    names = normal(re.split(r"[^\w.-]", line)[0] for line in found.packages if "@" not in line)
+    names = {name_in(line) for line in found.requirements if "@" not in line}
     siblings: list[str] = []
     with suppress(ValueError, AttributeError, TypeError):  # the file may belong to something else
         sources = dig(tomllib.loads(outer), "tool", "uv", "sources")
         siblings = [name for name, keys in sources.items() if "workspace" in keys]
-    for name in sorted(set(names) & set(normal(siblings))):
+    remedy = f"upload the workspace: `project: {top}` with `path: {member}`"
+    for name in sorted(names & set(normal(siblings))):
         raise InvalidInput(
             f"{name} is a member of the workspace {top}, of which only {member} is uploaded",
-            remedy=f"upload the workspace: `project: {top}` with `path: {member}`",
+            remedy=remedy,
         )
+    if is_workspace_of(outer, member):
+        found.warnings.append(f"the lock file and settings of {top} are not used; {remedy}")
 
 
 def _read_file(
     found: Dependencies, folder: str, extras: tuple[str, ...], groups: tuple[str, ...]
 ) -> None:
-    home, name = posixpath.split(found.file)
+    name = posixpath.basename(found.file)
+    found.top = found.project = posixpath.dirname(found.file) or "."
     if name == "uv.lock":
-        locks.read_uv(found, folder, extras, groups)
+        locks.inspect_uv(found, folder, extras, groups)
     elif name == "poetry.lock":
-        locks.read_poetry(found, extras, groups)
+        locks.inspect_poetry(found, extras, groups)
     elif name.startswith("pylock."):
-        locks.read_pylock(found, extras, groups)
+        locks.inspect_pylock(found, extras, groups)
     elif name in ("pyproject.toml", "setup.py"):
-        UnlockedReader(found).add_project(home or ".", extras, groups)
+        _read_project(found, extras, groups)
     elif extras or groups:
         raise ValueError("`extras` and `groups` need a lock file or pyproject.toml")
     elif name:
-        UnlockedReader(found).add_file(found.file)
+        found.tool = Tool.PIP
+        RequirementFiles(found).add_file(found.file)
+
+
+def _add_tool_settings(found: Dependencies) -> None:
+    """Add the settings at the top of a workspace, and those in uv.toml or poetry.toml."""
+    if found.tool in (Tool.UV, Tool.POETRY):
+        found.settings["tool"] = (
+            dig(found.table(pyproject.file_in(found.top)), "tool", found.tool),
+            found.table(posixpath.normpath(f"{found.top}/{found.tool}.toml")),
+        )
+
+
+def _read_project(found: Dependencies, extras: tuple[str, ...], groups: tuple[str, ...]) -> None:
+    found.tool = unlocked.tool_of(found, found.project)
+    if found.tool is Tool.ANY:
+        RequirementFiles(found).add_project(found.project, extras, groups)
+    else:
+        unlocked.inspect(found, extras, groups)
 
 
 def _detect(found: Dependencies, source: Source) -> str:
@@ -156,11 +191,35 @@ def _detect(found: Dependencies, source: Source) -> str:
 
 def _preferred(found: Dependencies, source: Source, folder: str) -> tuple[str, ...]:
     """Return the names of files, the best first; a pyproject.toml may only configure tools."""
-    table, others = found.table(pyproject.file_in(folder)), ("requirements.txt", "setup.py")
+    table = found.table(pyproject.file_in(folder))
+    others = ("requirements.txt", "setup.py")
     lists = dig(table, "project", "dependencies") or dig(table, "tool", "poetry", "dependencies")
-    if lists or source.extras or source.groups:
-        return (*_LOCKS, "pyproject.toml", *others)
-    return (*_LOCKS, *others, *(["pyproject.toml"] if "project" in table else []))
+    if not (lists or source.extras or source.groups):
+        return (*_LOCKS, *others, *(["pyproject.toml"] if "project" in table else []))
+    pins = posixpath.normpath(f"{folder}/requirements.txt")
+    if not found.exists(pins) or any(found.exists(f"{folder}/{name}") for name in _LOCKS):
+        return (*_LOCKS, "pyproject.toml")
+    if not (source.extras or source.groups) and _covers_project(found, pins, folder):
+        return ("requirements.txt",)
+    found.warnings.append(
+        f"hosts install from {pyproject.file_in(folder)}, and do not use {pins}; "
+        "choose one with `dependencies` in the source"
+    )
+    return ("pyproject.toml",)
+
+
+def _covers_project(found: Dependencies, file: str, folder: str) -> bool:
+    """Return whether a requirements file has all that a pyproject.toml lists, as pip-tools writes it."""
+    if unlocked.tool_of(found, folder) is not Tool.ANY:
+        return False  # the file would lack the indexes and sources of that tool
+    listed = Dependencies(found.read, found.python, file=file, home=found.home)
+    try:
+        RequirementFiles(listed).add_file(file)
+    except InvalidInput:
+        return False
+    needed = pyproject.requirements(found, found.table(pyproject.file_in(folder)), (), ())
+    names = _names(listed) | listed.imported.keys()
+    return all(is_flowctl(item.name) or name_in(item.name) in names for item in needed)
 
 
 def _folders(source: Source) -> list[str]:

@@ -1,221 +1,148 @@
-"""Read lock files: the versions and hashes of the packages that one interpreter needs."""
+"""Find the local packages in a lock file, and the names that a project may need.
+
+Markers, versions and origins are left to the tool that installs from it.
+"""
 
 from __future__ import annotations
 
 import posixpath
-import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
-from typing import NamedTuple
-from urllib.parse import parse_qs, urlsplit
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from packaging.utils import canonicalize_name
-from packaging.version import Version
 
 from flowctl.recipe.dependencies import outdated, pyproject
 from flowctl.recipe.dependencies.collected import (
+    FLOWCTL_NAMES,
     Dependencies,
     Table,
+    Tool,
     dig,
-    git_line,
     is_flowctl,
     normal,
     select,
 )
-from flowctl.recipe.syntax.requirements import ARCHIVES
+
+_UV_PATHS = ("editable", "virtual", "directory", "path")
+_Entries = Mapping[str, Sequence[Table]]
+"""The entries of a lock file by name."""
+_Need = tuple[str, str]
+"""The name of a package, and one of its extras or an empty text."""
 
 
-class _Edge(NamedTuple):
-    """A need for a package of the lock file."""
-
-    name: str
-    extras: Iterable[str]
-    fits: Callable[[Table], bool]
-    """Chooses among several entries of that name."""
-
-
-def _reachable(
-    lock: Table,
-    roots: Iterable[_Edge],
-    edges_of: Callable[[Table, str], Iterable[_Edge]],
-    tool: str,
-) -> list[Table]:
-    """Return the packages that `roots` need; `edges_of` gives the needs of a package or one of its extras."""
-    entries = defaultdict[str, list[Table]](list)
-    for package in sorted(
-        lock.get("package", ()), key=lambda entry: Version(entry.get("version", "0"))
-    ):
-        entries[canonicalize_name(package["name"])].insert(0, package)
-    chosen, seen, pending = dict[str, Table](), set[tuple[str, str]](), list(roots)
-    for edge in pending:
-        if is_flowctl(name := canonicalize_name(edge.name)):
-            continue
-        if not entries[name]:
-            raise ValueError(f"it is outdated and lacks {name}; run `{tool} lock`")
-        package = chosen.setdefault(name, next(filter(edge.fits, entries[name]), entries[name][0]))
-        for extra in ("", *normal(edge.extras)):
-            if (name, extra) not in seen:
-                seen.add((name, extra))
-                pending += edges_of(package, extra)
-    return [chosen[name] for name in sorted(chosen)]
-
-
-def _add_path(found: Dependencies, name: str, path: str) -> None:
-    place = found.inside(posixpath.dirname(found.file), path, name)
-    if place and (place.lower().endswith(ARCHIVES) or not pyproject.add_folder(found, place)):
-        found.pin(f"./{place}")
-
-
-def read_uv(found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]) -> None:
-    """Add what uv.lock lists for the member of its workspace that contains `folder`."""
-    lock = found.table(found.file)
-    if lock.get("version") != 1:
-        raise ValueError(
-            "its format is unknown; upgrade flowctl, or name another file in `dependencies`"
-        )
-    roots, chosen = _uv_roots(found, lock, folder, extras, groups)
-    used: list[tuple[Table, str]] = []
-
-    def edges(items: Iterable[Table]) -> Iterator[_Edge]:
-        for item in items:
-            if found.applies(item.get("marker", ""), chosen):
-                keys = {key: item[key] for key in ("version", "source") if key in item}
-                yield _Edge(item["name"], item.get("extra", ()), partial(_has, keys))
-
-    def edges_of(package: Table, extra: str) -> Iterator[_Edge]:
-        used.append((package, extra))
-        return edges(
-            dig(package, *(("optional-dependencies", extra) if extra else ("dependencies",)))
-        )
-
-    packages = {item["name"]: item for item in _reachable(lock, edges(roots), edges_of, "uv")}
-    for package in packages.values():
-        _add_uv(found, package)
-    found.outdated = outdated.of_uv(found, used, packages, groups)
-
-
-def _has(keys: Table, package: Table) -> bool:
-    return all(package.get(key) == value for key, value in keys.items())
-
-
-def _uv_roots(
-    found: Dependencies, lock: Table, folder: str, extras: Sequence[str], groups: Sequence[str]
-) -> tuple[list[Table], set[str]]:
-    """Return the needs of the project, and the names by which markers select conflicting extras."""
-    members = {
-        posixpath.normpath(posixpath.join(posixpath.dirname(found.file), path)): package
-        for package in lock.get("package", ())
-        if (path := package["source"].get("editable") or package["source"].get("virtual"))
-    }
-    around = [path for path in members if path == "." or f"{folder}/".startswith(f"{path}/")]
-    if not around:
-        raise ValueError(f"it locks a workspace; set `path` to one of {', '.join(members)}")
-    root = members[place := max(around, key=len)]
-    name, table = root["name"], found.table(pyproject.file_in(place))
-    locked = {item["name"] for item in dig(root, "metadata", "requires-dist")}
-    for item in pyproject.requirements(found, table, (), ()) if "metadata" in root else ():
-        if canonicalize_name(item.name) not in locked and not is_flowctl(item.name):
-            raise ValueError(f"it is outdated and lacks {item.name}; run `uv lock`")
+def inspect_uv(
+    found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
+) -> None:
+    """Add what uv.lock has for the member of its workspace that contains `folder`."""
+    entries = _entries(_open(found, Tool.UV).get("package", ()))
+    found.project, root = _uv_member(found, entries, folder)
     declared = (*dig(root, "metadata", "provides-extras"), *dig(root, "optional-dependencies"))
     select("extra", extras, dict.fromkeys(declared, ()))
     known = dict.fromkeys(dig(root, "metadata", "requires-dev"), ()) | dig(root, "dev-dependencies")
-    kinds = (("extra", extras), ("group", groups))
-    chosen = {f"{kind}-{len(name)}-{name}-{item}" for kind, items in kinds for item in items}
-    return [{"name": name, "extra": extras}, *select("group", groups, known)], chosen
+    roots = [{"name": root["name"], "extra": extras}, *select("group", groups, known)]
+    needs = _add_needed(found, entries, _needs(roots))
+    used = [(package, extra) for name, extra in needs for package in entries[name]]
+    for package in (package for package, extra in used if not extra):
+        for key in package["source"].keys() & _UV_PATHS:
+            _add_path(found, package["name"], package["source"][key])
+    found.outdated = outdated.of_uv(found, used, entries, groups)
 
 
-def _add_uv(found: Dependencies, package: Table) -> None:
-    name, source = package["name"], package["source"]
-    files = (package.get("sdist", {}), *package.get("wheels", ()))
-    hashes = [file.get("hash", "") for file in files]
-    if "git" in source:
-        url = urlsplit(source["git"])
-        folder = parse_qs(url.query).get("subdirectory", [""])[0]
-        found.pin(git_line(name, re.split("[?#]", source["git"])[0], url.fragment, folder))
-    elif "url" in source:
-        folder = f"#subdirectory={source['subdirectory']}" if "subdirectory" in source else ""
-        found.pin(f"{name} @ {source['url']}{folder}", hashes)
-    elif "registry" in source:
-        found.pin(f"{name}=={package['version']}", hashes, source["registry"])
-    else:
-        _add_path(found, name, next(iter(source.values())))
-
-
-def read_poetry(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
-    """Add what poetry.lock lists for the pyproject.toml beside it."""
-    folder = posixpath.dirname(found.file) or "."
-    if not (table := found.table(pyproject.file_in(folder))):
+def inspect_poetry(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
+    """Add what poetry.lock has for the pyproject.toml beside it."""
+    if not (table := found.table(pyproject.file_in(found.top))):
         raise ValueError("there is no pyproject.toml beside it")
-
-    def fits(constraint: str, package: Table) -> bool:
-        markers = package.get("markers", "")
-        texts = markers.values() if isinstance(markers, dict) else [markers]
-        return (
-            pyproject.allows(constraint, package["version"])
-            and pyproject.allows(package.get("python-versions", ""), found.python)
-            and any(found.applies(text, extras) for text in texts)
-        )
-
-    def edges_of(package: Table, extra: str) -> Iterator[_Edge]:
-        lists = {canonicalize_name(name): items for name, items in dig(package, "extras").items()}
-        optional = normal(re.split(r"[^\w.-]", line)[0] for line in lists.get(extra, ()))  # type: ignore[call-overload]
-        for name, value in dig(package, "dependencies").items():
-            for keys in pyproject.poetry_variants(found, value, [extra]):
-                if not keys.get("optional") or canonicalize_name(name) in optional:
-                    yield _Edge(
-                        name, keys.get("extras", ()), partial(fits, keys.get("version", ""))
-                    )
-
+    entries = _entries(_open(found, Tool.POETRY).get("package", ()))
     needed = pyproject.requirements(found, table, extras, groups)
-    roots = (_Edge(item.name, item.extras, partial(fits, str(item.specifier))) for item in needed)
-    pyproject.add_folder(found, folder)
-    for package in _reachable(found.table(found.file), roots, edges_of, "poetry"):
-        _add_poetry(found, package)
-    found.outdated = outdated.of_poetry(found, table, needed)
+    pyproject.add_folder(found, found.top)
+    for name, _ in _add_needed(found, entries, _needs(item.name for item in needed)):
+        for source in (dig(package, "source") for package in entries[name]):
+            if source.get("type") in ("directory", "file"):
+                _add_path(found, name, source["url"])
+    found.outdated = outdated.of_poetry(found, table, needed, entries)
 
 
-def _add_poetry(found: Dependencies, package: Table) -> None:
-    name, source = package["name"], dig(package, "source")
-    files = package.get("files") or dig(found.table(found.file), "metadata", "files", name)
-    hashes, url = [file["hash"] for file in files], source.get("url", "")
-    match source.get("type"):
-        case "git":
-            commit = source.get("resolved_reference") or source["reference"]
-            found.pin(git_line(name, url, commit, source.get("subdirectory", "")))
-        case "directory" | "file":
-            _add_path(found, name, url)
-        case "url":
-            found.pin(f"{name} @ {url}", hashes)
-        case _:
-            found.pin(f"{name}=={package['version']}", hashes, url)
-
-
-def read_pylock(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
-    """Add what a pylock.toml lists; without `groups`, those that it has as its default."""
-    lock = found.table(found.file)
-    if not str(lock.get("lock-version")).startswith("1."):
-        raise ValueError(
-            "its format is unknown; upgrade flowctl, or name another file in `dependencies`"
-        )
+def inspect_pylock(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
+    """Add what a pylock.toml has for these extras and groups, and for its default groups."""
+    lock = _open(found, Tool.PYLOCK)
     default = lock.get("default-groups", [])
     select("extra", extras, dict.fromkeys(lock.get("extras", ()), ()))
     select("group", groups, dict.fromkeys([*lock.get("dependency-groups", ()), *default], ()))
     for package in lock.get("packages", ()):
         is_needed = found.applies(package.get("marker", ""), extras, (*groups, *normal(default)))
-        if is_needed and not is_flowctl(package["name"]):
-            _add_pylock(found, package)
+        if is_needed and not is_flowctl(name := canonicalize_name(package["name"])):
+            found.locked[name] = [package["version"]] if "version" in package else []
+            if path := dig(package, "directory", "path") or dig(package, "archive", "path"):
+                _add_path(found, name, path)
 
 
-def _add_pylock(found: Dependencies, package: Table) -> None:
-    name, archive, vcs = package["name"], dig(package, "archive"), dig(package, "vcs")
-    files = (archive, dig(package, "sdist"), *package.get("wheels", ()))
-    hashes = [f"{kind}:{value}" for file in files for kind, value in dig(file, "hashes").items()]
-    if vcs:
-        found.pin(git_line(name, vcs["url"], vcs["commit-id"], vcs.get("subdirectory", "")))
-    elif "url" in archive:
-        found.pin(f"{name} @ {archive['url']}", hashes)
-    elif local := archive or dig(package, "directory"):
-        _add_path(found, name, local["path"])
-    else:
-        found.pin(f"{name}=={package['version']}", hashes, package.get("index", ""))
+def _open(found: Dependencies, tool: Tool) -> Table:
+    found.tool = tool
+    found.is_locked = True
+    found.settings[found.file] = found.read(found.file)
+    return found.table(found.file)
+
+
+def _entries(packages: Iterable[Table]) -> _Entries:
+    entries = defaultdict[str, list[Table]](list)
+    for package in packages:
+        entries[canonicalize_name(package["name"])].append(package)
+    return entries
+
+
+def _uv_member(found: Dependencies, entries: _Entries, folder: str) -> tuple[str, Table]:
+    """Return the folder and the entry of the innermost local package around a folder."""
+    members = {
+        posixpath.normpath(posixpath.join(found.top, path)): package
+        for packages in entries.values()
+        for package in packages
+        if (path := package["source"].get("editable") or package["source"].get("virtual"))
+    }
+    around = [path for path in members if path == "." or f"{folder}/".startswith(f"{path}/")]
+    if not around:
+        raise ValueError(f"it locks a workspace; set `path` to one of {', '.join(members)}")
+    place = max(around, key=len)
+    return place, members[place]
+
+
+def _add_needed(found: Dependencies, entries: _Entries, roots: Iterable[_Need]) -> list[_Need]:
+    """Record and return what `roots` may need on any platform; what only flowctl needs is skipped."""
+    needs = _reachable(entries, roots, without=FLOWCTL_NAMES)
+    for name, _ in needs:
+        found.locked[name] = [entry["version"] for entry in entries[name] if "version" in entry]
+    of_flowctl = [
+        (name, extra)
+        for name in FLOWCTL_NAMES
+        for package in entries[name]
+        for extra in ("", *dig(package, "optional-dependencies"))
+    ]
+    found.skipped |= {name for name, _ in _reachable(entries, of_flowctl)} - found.locked.keys()
+    return needs
+
+
+def _reachable(
+    entries: _Entries, roots: Iterable[_Need], without: Sequence[str] = ()
+) -> list[_Need]:
+    reached: dict[_Need, None] = {}
+    pending = list(roots)
+    for name, extra in pending:
+        if name in without or (name, extra) in reached:
+            continue
+        reached[name, extra] = None
+        keys = ("optional-dependencies", extra) if extra else ("dependencies",)
+        for package in entries[name]:
+            pending += _needs(dig(package, *keys))
+    return list(reached)
+
+
+def _needs(items: Iterable[Table | str]) -> Iterator[_Need]:
+    """Yield what a list of dependencies names: uv writes tables, and Poetry names."""
+    for item in items:
+        keys: Table = {"name": item} if isinstance(item, str) else item
+        for extra in ("", *normal(keys.get("extra", ()))):
+            yield canonicalize_name(keys["name"]), extra
+
+
+def _add_path(found: Dependencies, name: str, path: str) -> None:
+    if place := found.inside(found.top, path, name):
+        pyproject.add_path(found, place)

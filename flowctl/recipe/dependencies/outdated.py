@@ -12,13 +12,20 @@ from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 from flowctl.recipe.dependencies import pyproject
-from flowctl.recipe.dependencies.collected import Dependencies, Table, dig, is_flowctl, normal
+from flowctl.recipe.dependencies.collected import (
+    Dependencies,
+    Table,
+    dig,
+    is_flowctl,
+    name_in,
+    normal,
+)
 
 
 def of_uv(
     found: Dependencies,
     used: Sequence[tuple[Table, str]],
-    chosen: Mapping[str, Table],
+    chosen: Mapping[str, Sequence[Table]],
     groups: Sequence[str],
 ) -> str:
     """Return the first difference of a uv.lock; `used` has packages with each extra, the project first."""
@@ -39,7 +46,7 @@ def _unmet(
     found: Dependencies,
     table: Table,
     package: Table,
-    chosen: Mapping[str, Table],
+    chosen: Mapping[str, Sequence[Table]],
     extras: Sequence[str],
     groups: Sequence[str],
 ) -> Iterator[str]:
@@ -56,47 +63,72 @@ def _unmet(
     needed: list[Requirement] = []
     with suppress(ValueError):  # extras that only a build backend knows
         needed = pyproject.requirements(found, table, extras, groups)
-    sources = dict(pyproject.sources_of(table["tool"], "."))
+    sources = list(pyproject.sources_of(table))
     for item in (item for item in needed if not is_flowctl(item.name)):
         name = canonicalize_name(item.name)
         records = [record for record in recorded if record["name"] == name]
         known = {extra for record in records for extra in record.get("extras", ())}
-        locked = chosen.get(name, {})
+        locked = chosen.get(name, [])
+        own = [keys for other, keys in sources if other == name]
         is_new = all(SpecifierSet(old.get("specifier", "")) != item.specifier for old in records)
         if not records or not known.issuperset(normal(item.extras)):
-            yield f"lacks {item.name}" + f"[{','.join(sorted(item.extras))}]" * bool(item.extras)
-        elif is_new and "registry" in dig(locked, "source") and not _allows(item, locked):
-            yield _other_version(item, locked)
-        elif missing := _git_refs(item, sources.get(name, ()), found) - _locked_refs(records):
+            yield _lacking(item)
+        elif is_new and _is_excluded(item, [one for one in locked if "registry" in one["source"]]):
+            yield _other_version(item, locked[-1])
+        elif missing := _git_refs(item, own, found) - _locked_refs(records):
             yield f"lacks {min(missing)} of {item.name}"
 
 
-def of_poetry(found: Dependencies, table: Table, needed: Iterable[Requirement]) -> str:
-    """Return the first requirement that no version in a poetry.lock meets."""
+def of_poetry(
+    found: Dependencies,
+    table: Table,
+    needed: Iterable[Requirement],
+    locked: Mapping[str, Sequence[Table]],
+) -> str:
+    """Return the first requirement that a poetry.lock does not meet."""
     if not pyproject.allows(pyproject.required_python(table), found.python):
         return ""  # nothing was locked for this interpreter
-    poetry, lock = dig(table, "tool", "poetry"), found.table(found.file)
-    lists = [dig(group, "dependencies") for group in (poetry, *dig(poetry, "group").values())]
-    lists.append(dig(poetry, "dev-dependencies"))
     # A requirement has only the last of several alternatives.
-    skipped = normal(name for items in lists for name, keys in items.items() if "|" in str(keys))
-    for item in needed:
+    alternatives = {
+        name for name, keys in pyproject.sources_of(table) if "|" in keys.get("version", "")
+    }
+    for item in (item for item in needed if not is_flowctl(item.name)):
         name = canonicalize_name(item.name)
-        entries = [
-            entry for entry in lock.get("package", ()) if canonicalize_name(entry["name"]) == name
-        ]
-        is_checked = entries and name not in skipped and not is_flowctl(name)
-        if is_checked and not any(_allows(item, entry) for entry in entries):
+        entries = locked.get(name, [])
+        if not entries:
+            return _message(found, _lacking(item), "poetry")
+        if name not in alternatives and _is_excluded(item, entries):
             return _message(found, _other_version(item, entries[-1]), "poetry")
+        if not any(_has_extras(item, entry, locked) for entry in entries):
+            return _message(found, _lacking(item), "poetry")
     return ""
+
+
+def _has_extras(item: Requirement, package: Table, locked: Mapping[str, Sequence[Table]]) -> bool:
+    """Return whether Poetry has locked what the extras of a requirement need on every platform."""
+    if "groups" not in package:
+        return True  # before version 2.1 of the format, extras are listed without their markers
+    lists = (
+        lines
+        for extra, lines in dig(package, "extras").items()
+        if canonicalize_name(extra) in normal(item.extras)
+    )
+    return all(locked.get(name_in(line)) for lines in lists for line in lines if ";" not in line)
 
 
 def _message(found: Dependencies, difference: str, tool: str) -> str:
     return f"{found.file}: it is outdated and {difference}; run `{tool} lock`"
 
 
-def _allows(item: Requirement, package: Table) -> bool:
-    return item.specifier.contains(package["version"], prereleases=True)
+def _is_excluded(item: Requirement, entries: Sequence[Table]) -> bool:
+    """Return whether a package is locked, but in no version that a requirement allows."""
+    versions = [entry["version"] for entry in entries]
+    return bool(versions) and not any(item.specifier.filter(versions, prereleases=True))
+
+
+def _lacking(item: Requirement) -> str:
+    extras = f"[{','.join(sorted(item.extras))}]" if item.extras else ""
+    return f"lacks {item.name}{extras}"
 
 
 def _other_version(item: Requirement, package: Table) -> str:

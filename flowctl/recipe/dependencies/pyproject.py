@@ -1,4 +1,4 @@
-"""Read pyproject.toml: the standard tables, and those of Poetry and uv."""
+"""What a pyproject.toml declares: Python versions, import folders, extras and groups."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
-from typing import Any
 
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
@@ -16,13 +15,13 @@ from packaging.utils import canonicalize_name
 from flowctl.errors import NotText
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
+    LocalProject,
     Table,
     dig,
-    git_line,
-    is_flowctl,
     normal,
     select,
 )
+from flowctl.recipe.syntax.requirements import ARCHIVES
 
 _CLAUSE = re.compile(r"(\^|~=|~|[<>=!]=|[<>=])?\s*(\d[\w.*+!-]*)")
 _COMPILERS = ("maturin", "scikit_build_core", "mesonpy")
@@ -89,15 +88,42 @@ def specifiers(constraint: str) -> str:
     return ",".join(found)
 
 
+def add_path(found: Dependencies, place: str) -> bool:
+    """Add a folder or an archive of the project; return whether it is imported instead of installed."""
+    if not place.lower().endswith(ARCHIVES) and add_folder(found, place):
+        return True
+    found.installed.add(place)
+    return False
+
+
 def add_folder(found: Dependencies, folder: str) -> bool:
     """Make the package in a folder of the project importable where its build backend would look for it.
 
-    Return False for one with extension modules, which the caller must install instead.
+    Return False for one with extension modules, which must be installed. If that contains the code of
+    the processor, its Python modules are imported from the folder all the same.
     """
-    table, setup = found.table(file_in(folder)), _setup_text(found, folder)
-    if not PurePosixPath(found.home).is_relative_to(folder) and _is_compiled(table, setup):
+    table = found.table(file_in(folder))
+    setup = _setup_text(found, folder)
+    found.settings[file_in(folder)] = _settings(table)
+    is_compiled = _is_compiled(table, setup)
+    if is_compiled and folder not in found.compiled:
         found.compiled.append(folder)
-        return False
+    if not is_compiled or PurePosixPath(found.home).is_relative_to(folder):
+        _add_import_path(found, folder, table, setup)
+    if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
+        version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
+        package = LocalProject(re.sub(r"[^\w.+!]", "_", version), "".join(_entry_points(table)))
+        found.imported.setdefault(name, package)
+    return not is_compiled
+
+
+def _settings(table: Table) -> list[object]:
+    """Return the tables that decide what is installed; those of linters and the like do not."""
+    keys = ("project", "dependency-groups", "build-system", "tool.uv", "tool.poetry")
+    return [dig(table, *key.split(".")) for key in keys]
+
+
+def _add_import_path(found: Dependencies, folder: str, table: Table, setup: str) -> None:
     tool = dig(table, "tool")
     packages = dig(tool, "setuptools", "packages")
     places = [
@@ -106,6 +132,7 @@ def add_folder(found: Dependencies, folder: str) -> bool:
         *(package.get("from") for package in dig(tool, "poetry", "packages")),
         *map(posixpath.dirname, dig(tool, "hatch", "build", "targets", "wheel", "packages")),
         dig(tool, "uv", "build-backend", "module-root"),
+        dig(tool, "maturin", "python-source"),
         *_PACKAGE_DIR.findall(setup),
     ]
     if not any(places) and found.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None:
@@ -113,12 +140,6 @@ def add_folder(found: Dependencies, folder: str) -> bool:
     found.folders += filter(
         None, (found.inside(folder, place) for place in (".", *filter(None, places)))
     )
-    if re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
-        version = dig(table, "project", "version") or dig(tool, "poetry", "version") or "0"
-        found.versions[name] = re.sub(r"[^\w.+!]", "_", version)
-        if text := "".join(_entry_points(table)):
-            found.entry_points[name] = text
-    return True
 
 
 def _setup_text(found: Dependencies, folder: str) -> str:
@@ -134,6 +155,7 @@ def _is_compiled(table: Table, setup: str) -> bool:
         str(dig(table, "build-system", "build-backend")).startswith(_COMPILERS)
         or dig(table, "tool", "setuptools", "ext-modules")
         or dig(table, "tool", "setuptools-rust")
+        or dig(table, "tool", "poetry", "build")
         or _EXTENSIONS.search(setup)
     )
 
@@ -153,7 +175,11 @@ def _entry_points(table: Table) -> Iterator[str]:
 def requirements(
     found: Dependencies, table: Table, extras: Sequence[str], groups: Sequence[str]
 ) -> list[Requirement]:
-    """Return what a project requires on this interpreter; a folder is a relative address."""
+    """Return what a project requires directly on this interpreter.
+
+    Raises:
+        ValueError: it lacks one of the extras or groups.
+    """
     poetry = dig(table, "tool", "poetry")
     main = list(_of_poetry(found, dig(poetry, "dependencies"), is_optional=False))
     optional = list(_of_poetry(found, dig(poetry, "dependencies"), is_optional=True))
@@ -197,104 +223,52 @@ def _groups(found: Dependencies, table: Table, names: Sequence[str]) -> Iterator
                 pending.append(other)
 
 
-def poetry_variants(found: Dependencies, value: Any, extras: Sequence[str] = ()) -> Iterator[Table]:
-    """Yield the forms of a dependency of Poetry that apply to this interpreter."""
-    for item in value if isinstance(value, list) else [value]:
-        keys = {"version": item} if isinstance(item, str) else item
-        is_here = keys.get("platform", "linux") == "linux" and allows(
-            keys.get("python", ""), found.python
-        )
-        if is_here and found.applies(keys.get("markers", ""), extras):
-            yield keys
-
-
 def _of_poetry(found: Dependencies, table: Table, *, is_optional: bool) -> Iterator[str]:
+    """Yield the names, extras and versions in a table of Poetry that apply to this interpreter."""
+    for name, keys in _entries(table):
+        is_here = (
+            keys.get("platform", "linux") == "linux"
+            and allows(keys.get("python", ""), found.python)
+            and found.applies(keys.get("markers", ""))
+        )
+        if is_here and name != "python" and keys.get("optional", False) == is_optional:
+            yield f"{name}[{','.join(keys.get('extras', ()))}]{specifiers(keys.get('version', ''))}"
+
+
+def _entries(table: Table) -> Iterator[tuple[str, Table]]:
+    """Yield each form of each package in a table of Poetry, or in the sources of uv."""
     for name, value in table.items():
-        for keys in poetry_variants(found, value) if name != "python" else ():
-            if keys.get("optional", False) == is_optional:
-                named = f"{name}[{','.join(keys.get('extras', ()))}]"
-                yield direct_line(named, keys) or named + specifiers(keys.get("version", ""))
+        for item in value if isinstance(value, list) else [value]:
+            yield canonicalize_name(name), {"version": item} if isinstance(item, str) else item
 
 
-def direct_line(name: str, keys: Table) -> str:
-    """Return the requirement for a source of Poetry or uv that is no index; else an empty text."""
-    if "git" in keys:
-        ref = keys.get("rev") or keys.get("tag") or keys.get("branch", "")
-        return git_line(name, keys["git"], ref, keys.get("subdirectory", ""))
-    if keys.get("workspace"):
-        raise ValueError(
-            f"{name} is a member of a workspace; run `uv lock`, and upload its top folder"
-        )
-    place = keys.get("url") or ("path" in keys and posixpath.join(".", keys["path"]))
-    return f"{name} @ {place}" if place else ""
+def poetry_lists(table: Table) -> list[dict[str, object]]:
+    """Return the tables in which Poetry lists dependencies."""
+    poetry = dig(table, "tool", "poetry")
+    groups = [poetry, *dig(poetry, "group").values()]
+    return [dig(poetry, "dev-dependencies"), *(dig(group, "dependencies") for group in groups)]
 
 
-def lines(
-    found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
-) -> Iterator[str]:
-    """Yield the requirements of a project without a lock file, and add its indexes to `found`."""
-    table, sources = found.table(file_in(folder)), dict[str, list[Table]]()
-    explicit: dict[str, str] = {}
-    for place in (folder, *_workspace(found, folder)):
-        tool = dig(found.table(file_in(place)), "tool")
-        explicit |= _add_indexes(found, tool)
-        sources = dict(sources_of(tool, posixpath.relpath(f"/{place}", f"/{folder}"))) | sources
-    for item in requirements(found, table, extras, groups):
-        if is_flowctl(item.name):
-            continue
-        given = sources.get(canonicalize_name(item.name), [])
-        keys = next((keys for keys in given if found.applies(keys.get("marker", ""))), {})
-        # Installers would search such an index for all packages, and PyPI for this one.
-        if (index := keys.get("index", "")) in explicit:
-            raise ValueError(
-                f'{item.name} comes from the explicit index "{index}", which needs a lock file; '
-                f"run `{explicit[index]} lock`"
-            )
-        named = item.name + f"[{','.join(sorted(item.extras))}]" * bool(item.extras)
-        yield direct_line(named, keys) or (f"{named} @ {item.url}" if item.url else str(item))
+def standard_lists(table: Table) -> list[list[object]]:
+    """Return the lists of requirements of the project, its extras and its groups."""
+    return [
+        dig(table, "project", "dependencies") or [],
+        *dig(table, "project", "optional-dependencies").values(),
+        *dig(table, "dependency-groups").values(),
+    ]
 
 
-def _workspace(found: Dependencies, folder: str) -> list[str]:
-    """Return the top folder of the workspace of which a folder is a member, if there is one."""
-    for top in map(str, PurePosixPath(folder).parents):
-        if keys := dig(found.table(file_in(top)), "tool", "uv", "workspace"):
-            member = posixpath.relpath(f"/{folder}", f"/{top}")
-            is_listed, is_excluded = (
-                any(fnmatchcase(member, posixpath.normpath(pattern)) for pattern in dig(keys, key))
-                for key in ("members", "exclude")
-            )
-            return [top] if is_listed and not is_excluded else []
-    return []
+def sources_of(table: Table) -> Iterator[tuple[str, Table]]:
+    """Yield the packages for which uv or Poetry has settings, such as a path or a repository."""
+    for items in (dig(table, "tool", "uv", "sources"), *poetry_lists(table)):
+        yield from _entries(items)
 
 
-def _add_indexes(found: Dependencies, tool: Table) -> dict[str, str]:
-    """Add the indexes that serve all packages; return the names of the others, each with its tool."""
-    explicit = {}
-    for name, key in (("uv", "index"), ("poetry", "source")):
-        for index in dig(tool, name, key):
-            if not re.fullmatch(r"https?://\S+", url := index.get("url", "")):
-                continue
-            if index.get("explicit") or index.get("priority") == "explicit":
-                explicit[index["name"]] = name
-            else:
-                option = "index" if index.get("default") else "extra-index"
-                found.options.append(f"--{option}-url {url}")
-    return explicit
+def is_member(table: Table, folder: str) -> bool:
+    """Return whether a folder belongs to the uv workspace of the pyproject.toml in whose folder it starts."""
+    keys = dig(table, "tool", "uv", "workspace")
 
+    def is_in(key: str) -> bool:
+        return any(fnmatchcase(folder, posixpath.normpath(pattern)) for pattern in dig(keys, key))
 
-def sources_of(tool: Table, start: str) -> Iterator[tuple[str, list[Table]]]:
-    """Yield the packages that have a source of uv or an index of Poetry; paths begin with `start`."""
-    poetry = dig(tool, "poetry")
-    for group in (poetry, *dig(poetry, "group").values()):
-        for name, value in dig(group, "dependencies").items():
-            for keys in value if isinstance(value, list) else [value]:
-                if isinstance(keys, dict) and "source" in keys:
-                    yield canonicalize_name(name), [{"index": keys["source"]}]
-    for name, value in dig(tool, "uv", "sources").items():
-        yield (
-            canonicalize_name(name),
-            [
-                keys | ({"path": posixpath.join(start, keys["path"])} if "path" in keys else {})
-                for keys in (value if isinstance(value, list) else [value])
-            ],
-        )
+    return is_in("members") and not is_in("exclude")

@@ -1,127 +1,131 @@
-"""Read requirements files and pyproject.toml, with the files and folders of the project that they name."""
+"""Find the local packages and the addresses of a project of uv or Poetry that has no lock file."""
 
 from __future__ import annotations
 
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
+from pathlib import PurePosixPath
 
-from flowctl.errors import InvalidInput
 from flowctl.recipe.dependencies import pyproject
-from flowctl.recipe.dependencies.collected import Dependencies, is_flowctl, normal
-from flowctl.recipe.syntax.requirements import ARCHIVES, local_package, packages
+from flowctl.recipe.dependencies.collected import (
+    Dependencies,
+    Table,
+    Tool,
+    dig,
+    is_flowctl,
+    name_in,
+)
+from flowctl.recipe.syntax.requirements import local_package
 
-_OPTION = re.compile(r"(--[\w-]+|-\w)[\s=]*(.*)")
-_LONG = {"-r": "--requirement", "-c": "--constraint", "-e": "--editable", "-i": "--index-url", "-f": "--find-links"}  # fmt: skip
-_PASSED = frozenset(
-    {"--index-url", "--extra-index-url", "--no-index", "--pre", "--no-binary", "--only-binary", "--trusted-host"}
-)  # fmt: skip
-_IGNORED = frozenset({"--require-hashes", "--prefer-binary", "--use-feature"})
-_HASH = re.compile(r"\s+--hash[=\s]+(\S+)")
+_ADDRESS = re.compile(r"[\w+]+://[^\s;]+|^\w+@[\w.-]+:\S+")
+_PUBLISHING = ("publish-url", "check-url")
+_DIRECT = frozenset({"git", "url", "path", "file", "workspace"})
+"""The keys of sources that are no index."""
 
 
-class UnlockedReader:
-    """Adds requirements to `found`; each file and folder is read once, so cycles end."""
+def tool_of(found: Dependencies, folder: str) -> Tool:
+    """Return the tool for which the pyproject.toml in a folder has settings."""
+    table = found.table(pyproject.file_in(folder))
+    if dig(table, "tool", "poetry", "source") or any(pyproject.poetry_lists(table)):
+        is_moved = dig(table, "tool", "uv") and dig(table, "project", "dependencies")
+        return Tool.UV if is_moved else Tool.POETRY
+    has_settings = dig(table, "tool", "uv") or found.exists(f"{folder}/uv.toml")
+    if "project" in table and (has_settings or _workspace(found, folder) != folder):
+        return Tool.UV
+    return Tool.ANY
 
-    def __init__(self, found: Dependencies) -> None:
-        self._found = found
-        self._seen: set[tuple[object, ...]] = set()
 
-    def _is_new(self, *key: object) -> bool:
-        return key not in self._seen and not self._seen.add(key)  # type: ignore[func-returns-value]
+def inspect(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -> None:
+    """Add what the project of `found` names."""
+    if found.tool is Tool.UV:
+        found.top = _workspace(found, found.project)
+        found.addresses += _addresses(found.table(posixpath.normpath(f"{found.top}/uv.toml")))
+    pyproject.add_folder(found, found.project)
+    add_sources(found, found.project, extras, groups)
 
-    def add_project(self, folder: str, extras: Sequence[str], groups: Sequence[str] = ()) -> None:
-        """Add the dependencies of the package in a folder."""
-        found, file = self._found, pyproject.file_in(folder)
-        if not self._is_new(folder, *extras):
-            return
-        table = found.table(file)
-        is_imported = pyproject.add_folder(found, folder)
-        if pyproject.is_static(table) or groups:
-            for line in list(pyproject.lines(found, folder, extras, groups)):
-                self._add(line, folder)
-        if pyproject.is_static(table):
-            if not is_imported:
-                found.pin(f"./{folder}")
-            return
-        if not table and found.read(posixpath.normpath(f"{folder}/setup.py")) is None:
-            raise ValueError(f'"{folder}" has no pyproject.toml or setup.py, or is not uploaded')
-        found.versions.pop(pyproject.own_name(table), None)
-        found.packages.append(f"./{folder}" + f"[{','.join(extras)}]" * bool(extras))
 
-    def add_file(self, file: str, *, is_constraint: bool = False) -> None:
-        """Add the lines of a requirements file."""
-        text = self._found.read(file)
-        if text is None:
-            raise ValueError(f'there is no file "{file}", or it is not uploaded')
-        for number, line in _logical_lines(text) if self._is_new(file, is_constraint) else ():
-            try:
-                if option := _OPTION.fullmatch(line):
-                    self._add_option(option[1], option[2].strip("'\""), file, is_constraint)
-                elif is_constraint:
-                    self._found.constraints.append(self._found.check(_HASH.sub("", line)))
-                else:
-                    self._add(line, posixpath.dirname(self._found.file), file)
-            except ValueError as error:
-                raise InvalidInput(f"{file}:{number}: {error}") from error
+def add_sources(
+    found: Dependencies, folder: str, extras: Sequence[str] = (), groups: Sequence[str] = ()
+) -> None:
+    """Add the requirements of the package in a folder, and the local packages that it leads to."""
+    pending = [folder]
+    for place in pending:
+        selected = (extras, groups) if place == folder else ((), ())
+        _add_named(found, place, *selected)
+        for name, path in _paths(found, place):
+            other = None if is_flowctl(name) else found.inside(".", path, name)
+            if other and other not in pending and pyproject.add_path(found, other):
+                pending.append(other)
 
-    def _add_option(self, name: str, value: str, file: str, is_constraint: bool) -> None:
-        found, name, folder = self._found, _LONG.get(name, name), posixpath.dirname(file)
-        if name in ("--requirement", "--constraint"):
-            if path := found.inside(folder, value):
-                self.add_file(path, is_constraint=is_constraint or name == "--constraint")
-        elif name == "--editable":
-            self._add(
-                value if re.search(r"[/:]|^\.", value) else f"./{value}",
-                posixpath.dirname(found.file),
-                file,
+
+def _sources(found: Dependencies, folder: str) -> Iterator[tuple[str, str, Table]]:
+    """Yield the name, the folder and the keys of each source of a package and of its workspace."""
+    for place in dict.fromkeys((_workspace(found, folder), folder)):
+        for name, keys in pyproject.sources_of(found.table(pyproject.file_in(place))):
+            yield name, place, keys
+
+
+def _paths(found: Dependencies, folder: str) -> Iterator[tuple[str, str]]:
+    """Yield the names and paths of the local packages that one pyproject.toml names."""
+    for name, place, keys in _sources(found, folder):
+        if path := keys.get("path") or keys.get("file"):
+            yield name, posixpath.join(place, path)
+    for lines in pyproject.standard_lists(found.table(pyproject.file_in(folder))):
+        for line in lines:
+            if isinstance(line, str) and (path := local_path(line)):
+                yield name_in(line), posixpath.join(folder, path)
+
+
+def _add_named(
+    found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
+) -> None:
+    """Add the packages and addresses that one pyproject.toml names."""
+    table = found.table(pyproject.file_in(folder))
+    top = found.table(pyproject.file_in(_workspace(found, folder)))
+    found.addresses += _addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
+    found.addresses += _addresses([pyproject.standard_lists(table), pyproject.poetry_lists(table)])
+    found.addresses += _addresses(dig(table, "tool", "poetry", "source"))
+    if not pyproject.is_static(table):
+        found.dynamic.append(folder)
+    direct = {name: keys for name, _, keys in _sources(found, folder) if keys.keys() & _DIRECT}
+    for item in pyproject.requirements(found, table, extras, groups):
+        if direct.get(name := name_in(item.name), {}).get("workspace"):
+            raise ValueError(
+                f"{item.name} is a member of a workspace; run `uv lock`, and upload its top folder"
             )
-        elif name == "--find-links" and "://" not in value and not value.startswith("/"):
-            if path := found.inside(folder, value):
-                found.options.append(f"{name} ./{path}")
-        elif name in (*_PASSED, "--find-links") and len(value.split()) <= 1:
-            found.options.append(f"{name} {value}".strip())
-        elif name not in _IGNORED:
-            raise ValueError(f"the option {name} is not supported in this form")
-
-    def _add(self, line: str, folder: str, file: str = "") -> None:
-        found, hashes, line = self._found, _HASH.findall(line), _HASH.sub("", line)
-        local = local_package(re.sub(r"file:(?://)?(?=\.)", "", line))
-        if is_flowctl(line):
-            return
-        if local is None:
-            if hashes:
-                found.pin(line, hashes)
-            else:
-                found.packages.append(found.check(line))
-            return
-        if not found.applies(local.after.partition(";")[2]):
-            return
-        path = self._place(local.path, folder, is_requirements_file=bool(file))
-        extras = re.search(r"\[(.*?)\]", local.before + local.after)
-        names = normal(re.findall(r"[\w.-]+", extras[1])) if extras else ()
-        if path and path.lower().endswith(ARCHIVES):
-            found.packages.append(found.check(f"./{path}{extras[0] if extras else ''}"))
-        elif path:
-            self.add_project(path, names)
-
-    def _place(self, path: str, folder: str, *, is_requirements_file: bool) -> str | None:
-        """Return where a local package is; pip starts in its working directory, usually the top folder."""
-        files = ("pyproject.toml", "setup.py")
-        has_package = any(
-            self._found.read(posixpath.normpath(f"{folder}/{path}/{name}")) is not None
-            for name in files
-        )
-        return self._found.inside(folder if has_package or not is_requirements_file else ".", path)
+        if not (item.url or name in direct or is_flowctl(name)):
+            found.requirements.append(str(item))
 
 
-def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield the lines that are not empty, joined at backslashes and without comments, with their numbers."""
-    start, joined = 0, ""
-    for number, line in enumerate([*text.splitlines(), ""], 1):
-        start = start if joined else number
-        if line.endswith("\\") and not line.lstrip().startswith("#"):
-            joined += line[:-1]
-            continue
-        yield from ((start, found) for found in packages([joined + re.sub("^#.*", "", line)]))
-        joined = ""
+def local_path(requirement: str) -> str:
+    """Return the folder or file that a requirement of a pyproject.toml names, if any.
+
+    >>> local_path("a @ file:libs/a"), local_path("a @ {root:uri}/libs/a"), local_path("a>=1")
+    ('libs/a', './libs/a', '')
+    """
+    relative = re.sub(r"\{root:uri\}|file:/*\$\{PROJECT_ROOT\}|file://\.", ".", requirement)
+    local = local_package(relative)
+    return local.path if local else ""
+
+
+def _workspace(found: Dependencies, folder: str) -> str:
+    """Return the top of the workspace of which a folder is a member; else the folder."""
+    for top in map(str, PurePosixPath(folder).parents):
+        member = str(PurePosixPath(folder).relative_to(top))
+        if pyproject.is_member(found.table(pyproject.file_in(top)), member):
+            return top
+    return folder
+
+
+def _addresses(value: object) -> Iterator[str]:
+    """Yield the URLs anywhere in a value of TOML, except those of flowctl and those to publish at."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if key not in _PUBLISHING and not is_flowctl(key):
+                yield from _addresses(item)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _addresses(item)
+    elif isinstance(value, str) and not (is_flowctl(value) or ("@" in value and local_path(value))):
+        yield from _ADDRESS.findall(value)

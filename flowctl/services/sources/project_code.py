@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import platform
 import posixpath
+import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import astuple
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -19,9 +21,13 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, Sour
 from flowctl.model.networks.snapshots import Blobs, StoredFile, Upload
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load.tasks import module_files, text_of
+from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.text import texts
-from flowctl.text.formatting import printable
+from flowctl.text.formatting import first_of, printable
+
+if TYPE_CHECKING:
+    from flowctl.recipe.dependencies.collected import Dependencies
 
 _LISTED = 20
 """Changed files that a plan names for each processor."""
@@ -63,10 +69,11 @@ class ProjectCode:
         if snapshot in self.blobs:
             if source.module:
                 self._check_module(fixed)
-            self._check_dependencies(fixed)
+                self._check_imports(replace(source, snapshot=snapshot))
+            self._check_dependencies(fixed, is_new=present is None)
         return fixed
 
-    def _check_dependencies(self, spec: ProcessorSpec) -> None:
+    def _check_dependencies(self, spec: ProcessorSpec, *, is_new: bool) -> None:
         """Refuse files that agents could not read; their interpreter may select other packages."""
         from flowctl.recipe.dependencies import detect, pyproject  # loads `packaging`
 
@@ -80,7 +87,9 @@ class ProjectCode:
             found = detect.read_dependencies(spec.source, read, version)
             if found.outdated:
                 raise InvalidInput(found.outdated)
-            for top in Path(spec.source.project).parents if found.packages else ():
+            for top in (
+                Path(spec.source.project).parents if found.file and not found.is_locked else ()
+            ):
                 with suppress(OSError, NotText):
                     outer = texts.decode((top / "pyproject.toml").read_bytes(), "pyproject.toml")
                     member = os.path.relpath(spec.source.project, top)
@@ -95,9 +104,41 @@ class ProjectCode:
                 f"processor {spec.name}: python is {version}, but the project requires {required}"
             )
             raise Refused(message, remedy="change `python`, or remove it")
-        self.warnings += [
-            text for text in dict.fromkeys(found.warnings) if text not in self.warnings
-        ]
+        self._warn([*found.warnings, *_version_warnings(spec, found, is_new=is_new)])
+
+    def _warn(self, warnings: list[str]) -> None:
+        self.warnings += [text for text in dict.fromkeys(warnings) if text not in self.warnings]
+
+    def _check_imports(self, source: Source) -> None:
+        """Report the modules of the project that the code imports, and that are not uploaded."""
+        root = Path(source.project).resolve()
+        files = _loaded_files(root) if _is_loaded(source) else self._imported_files(source)
+        if missing := sorted(file for file in files if self.content(source.snapshot, file) is None):
+            ignored = _outermost_missing(missing[0], self.entries(source.snapshot))
+            warning = (
+                f"the code imports {first_of(missing)}, which .gitignore or `exclude` leaves out of the "
+                f'upload; if tasks need it, commit it, or add `exclude: ["!/{ignored}"]` to the source'
+            )
+            self._warn([printable(warning)])
+
+    def _imported_files(self, source: Source) -> set[str]:
+        """Return the files of the project to which the imports in the text of its module lead."""
+        found = set[str]()
+
+        def files_of(module: str) -> list[str]:
+            files = (
+                file.partition("/")[2] for file in module_files(replace(source, module=module))
+            )
+            return [file for file in files if os.path.isfile(f"{source.project}/{file}")]  # noqa: PTH113
+
+        def read(module: str) -> str:
+            files = files_of(module)[:1]
+            found.update(files)
+            content = self.content(source.snapshot, files[0]) if files else None
+            return (content or b"").decode(errors="replace")
+
+        foreign_packages(source.module.partition(":")[0], read, lambda _name: True)
+        return found
 
     def _check_module(self, spec: ProcessorSpec) -> None:
         """Refuse a project whose module exists, but is not uploaded."""
@@ -210,6 +251,44 @@ class ProjectCode:
                     paths = snapshots.changed_files(self.entries(old), self.entries(new))
                     more = [f"and {len(paths) - _LISTED:,} more"] if paths[_LISTED:] else []
                     yield change.name, (*map(printable, paths[:_LISTED]), *more)
+
+
+def _is_loaded(source: Source) -> bool:
+    """Return whether this process has imported the module of a source from its directory."""
+    file = getattr(sys.modules.get(source.module.partition(":")[0]), "__file__", None)
+    return bool(file) and Path(str(file)).resolve().is_relative_to(Path(source.project).resolve())
+
+
+def _loaded_files(root: Path) -> set[str]:
+    """Return the files of a project that this process has imported, without installed packages."""
+    files = (getattr(module, "__dict__", {}).get("__file__") for module in [*sys.modules.values()])
+    environments = tuple(f"{prefix}/" for prefix in (sys.prefix, sys.base_prefix))
+    return {
+        file.removeprefix(f"{root}/")
+        for file in files
+        if isinstance(file, str)
+        and file.startswith(f"{root}/")
+        and file.endswith(".py")  # extension modules are built on each host
+        and "/site-packages/" not in file
+        and not any(file.startswith(top) and top.startswith(f"{root}/") for top in environments)
+    }
+
+
+def _outermost_missing(file: str, uploaded: Collection[str]) -> str:
+    """Return the folder because of which a file is not uploaded, or else the file."""
+    folders = map(str, reversed(Path(file).parents[:-1]))
+    return next((folder for folder in folders if folder not in uploaded), file)
+
+
+def _version_warnings(spec: ProcessorSpec, found: Dependencies, *, is_new: bool) -> Iterator[str]:
+    """Compare the versions of the tasks with those here, if the code runs in this environment too."""
+    from flowctl.services.sources import installed_versions  # loads `packaging`
+
+    if found.file and (spec.source.application or _is_loaded(spec.source)):
+        here = installed_versions.installed_here()
+        yield from installed_versions.differences(found, here)
+        if is_new:
+            yield from installed_versions.unpinned(found, here)
 
 
 def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:

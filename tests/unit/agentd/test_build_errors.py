@@ -128,7 +128,7 @@ and the repository exists.
         (VENV, "the venv module of Python lacks ensurepip: install the package python3-venv"),
         (SSH, "Host key verification failed."),
         ("remote: Repository not found.\nfatal: repository 'https://h/x/' not found", "repository 'https://h/x/' not found"),
-        ("error: No solution found\nhint: An index URL (https://h/s) could not be queried (401 Unauthorized)", "An index URL (https://h/s) could not be queried (401 Unauthorized): add the login"),
+        ("error: No solution found\nhint: An index URL (https://h/s) could not be queried (401 Unauthorized)", "No solution found; An index URL (https://h/s) could not be queried (401 Unauthorized)"),
         ("one\ntwo", "two"),
         ("", ""),
     ],

@@ -16,6 +16,7 @@ import pytest
 from agentd import environments
 from agentd.environments import build, check_requirements, log_path, prune
 from agentd.machine.inputs import BuiltEnvironment
+from agentd.provisioning import installers
 from agentd.provisioning.interpreters import own_interpreter
 from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
@@ -109,7 +110,7 @@ def test_requirements_are_installed_once_and_moved_into_place(
     settings: Settings, package: str, monkeypatch: pytest.MonkeyPatch, tool: str
 ) -> None:
     if tool == "pip":
-        monkeypatch.setattr(environments, "_find_uv", lambda: "")
+        monkeypatch.setattr(installers, "find_uv", lambda: "")
     built = build(assignment(package), settings=settings)
     assert run_python(built, "import tinypkg; print(tinypkg.ANSWER)") == "42"
     script = Path(built.python).with_name("tiny")
@@ -315,21 +316,21 @@ def test_an_old_checkout_is_not_pruned_while_packages_are_installed_for_it(
     build(assignment(source=repository), settings=settings)
     for item in settings.paths.cache.glob("*/*"):
         os.utime(item, (0, 0))
-    install = environments._install
+    install = environments.install_on_host
 
     def slow(*words: Any) -> None:
         install(*words)
         prune(set(), settings=settings)
 
-    monkeypatch.setattr(environments, "_install", slow)
+    monkeypatch.setattr(environments, "install_on_host", slow)
     built = build(assignment(package, source=repository), settings=settings)
     assert (Path(built.paths[0]) / "job.py").exists()
 
 
 def test_uv_is_found_beside_flowctl_or_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(environments.importlib.util, "find_spec", lambda name: None)
+    monkeypatch.setattr(installers.importlib.util, "find_spec", lambda name: None)
     monkeypatch.setattr(shutil, "which", lambda name: "/opt/uv")
-    assert environments._find_uv() == "/opt/uv"
+    assert installers.find_uv() == "/opt/uv"
     monkeypatch.undo()
     assert own_interpreter().path == sys._base_executable  # type: ignore[attr-defined]
 

@@ -10,6 +10,7 @@ import pytest
 
 from agentd.execution.frames import Kind
 from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.local_packages import write_metadata
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code
 from flowctl.model.networks.source import Source, SourceKind
@@ -28,12 +29,13 @@ def packages(cache: Path, files: dict[str, str]) -> Packages:
     [
         ("fast/fast.c", True), ("fast/fast/helpers.py", True), ("own.c", True), ("shop.py", False),
         ("fast/build/lib/fast.py", False), ("fast/fast.egg-info/PKG-INFO", False), ("fast/loop.c", False),
+        ("wheels/a-1-py3-none-any.whl", True),
     ],
 )  # fmt: skip
 def test_only_edits_of_built_code_rebuild(tmp_path: Path, file: str, is_rebuilt: bool) -> None:
     setup = "setup(ext_modules=[])"
     files = {"requirements.txt": ".\n./fast", "setup.py": setup, "fast/setup.py": setup}
-    before = packages(tmp_path, files | {"fast/loop.pyx": ""}).inputs
+    before = packages(tmp_path, files | {"fast/loop.pyx": "", "shop.py": ""}).inputs
     assert (packages(tmp_path, {file: "edited"}).inputs != before) == is_rebuilt
 
 
@@ -42,7 +44,7 @@ def test_entry_points_of_the_project_are_found(tmp_path: Path) -> None:
     before = packages(tmp_path, {"pyproject.toml": text})
     text += 'entry-points = {"shop.plugins" = {pdf = "shop.pdf:Plugin"}}'
     after = packages(tmp_path, {"pyproject.toml": text})
-    after.write_metadata(tmp_path)
+    write_metadata(tmp_path, after.project.found.imported)
     ((point,),) = (found.entry_points for found in distributions(path=[str(tmp_path)]))
     assert (point.group, point.name, point.value) == ("shop.plugins", "pdf", "shop.pdf:Plugin")
     assert after.inputs != before.inputs

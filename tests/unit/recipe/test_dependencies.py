@@ -1,4 +1,4 @@
-"""The packages that the files of a project name."""
+"""Which tool reads the files of a project, and what is known before it runs."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ import pytest
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source, SourceKind
-from flowctl.recipe.dependencies.collected import Dependencies
+from flowctl.recipe.dependencies.collected import Dependencies, Tool
 from flowctl.recipe.dependencies.detect import read_dependencies, required_python
+from flowctl.services.sources.installed_versions import differences, unpinned
 
 PYPROJECT = """
 [project]
@@ -104,72 +105,103 @@ def read(files: dict[str, str], python: str = "3.12.1", **keys: Any) -> Dependen
     return read_dependencies(source(**keys), files.get, python)
 
 
-def pins(found: Dependencies) -> list[str]:
-    return sorted(line for lines in found.pinned.values() for line in lines)
+def lines(found: Dependencies) -> dict[str, list[str]]:
+    return {file: [line.text for line in items] for file, items in found.lines.items()}
 
 
 def test_pyproject_with_extras_groups_and_local_packages() -> None:
-    files = {"pyproject.toml": PYPROJECT, "requirements.txt": "other", **COMMON}
+    files = {"pyproject.toml": PYPROJECT, **COMMON}
     found = read(files)
-    assert (found.packages, found.warnings) == (["web[fast]>=1", "base"], [])
+    assert (found.tool, found.requirements, found.warnings) == (
+        Tool.UV,
+        ["web[fast]>=1", "base"],
+        [],
+    )
     assert {".", "src", "libs/common"} <= set(found.folders)
-    more = read(files, "3.10.0", extras=("all",), groups=("worker",)).packages
-    assert set(more) - set(found.packages) == {"old", "pdf", "test"}
+    more = read(files, "3.10.0", extras=("all",), groups=("worker",)).requirements
+    assert set(more) - set(found.requirements) == {"old", "pdf", "test"}
     assert required_python(source(), files.get) == ">=3.10"
 
 
-def test_uv_lock_gives_what_this_interpreter_needs() -> None:
+def test_uv_lock_gives_the_local_packages_of_the_member() -> None:
     files = {"pyproject.toml": PYPROJECT, "uv.lock": UV_LOCK, **COMMON}
     found = read(files)
-    assert found.pinned == {
-        "https://example.org/simple": ["base==2"],
-        "": [
-            "loop @ git+https://example.org/loop@abc123#subdirectory=py",
-            "web==1.5 --hash=sha256:aa --hash=sha256:bb",
-        ],
-    }
+    assert (found.tool, set(found.imported)) == (Tool.UV, {"shop", "common"})
     assert "libs/common" in found.folders
-    more = pins(read(files, "3.10.0", extras=("PDF_x",), groups=("dev",)))
-    assert set(more) - set(pins(found)) == {"old==1", "test==1"}
-    assert pins(read(files, path="libs/common")) == ["base==2"]
+    member = read(files, path="libs/common")
+    assert (member.top, member.project, set(member.imported)) == (".", "libs/common", {"common"})
 
 
-def test_poetry_with_and_without_its_lock_file() -> None:
-    files = {"pyproject.toml": POETRY}
-    assert read(files).packages == ["web[fast]<2,>=1.2", "base==3"]
-    files["poetry.lock"] = POETRY_LOCK
-    assert pins(read(files)) == ["base==3", "loop==1", "web==1.5 --hash=sha256:aa"]
-    more = pins(read(files, "3.10.0", extras=("pdf",), groups=("dev",)))
-    assert more[:4] == ["base==2", "loop==1", "pdf==1", "test==1"]
+def test_what_only_flowctl_needs_is_skipped() -> None:
+    files = {"pyproject.toml": PYPROJECT, "uv.lock": UV_LOCK, **COMMON}
+    assert read(files).skipped == {"flowctl", "flowctl-cluster", "test"}
+    assert read(files, groups=("dev",)).skipped == {"flowctl", "flowctl-cluster"}
+
+
+def test_poetry_reads_its_tables_with_and_without_a_lock_file() -> None:
+    found = read({"pyproject.toml": POETRY})
+    assert (found.tool, found.requirements) == (Tool.POETRY, ["web[fast]<2,>=1.2", "base==3"])
+    found = read({"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK})
+    assert (found.tool, found.is_locked, found.outdated) == (Tool.POETRY, True, "")
 
 
 def test_pylock_selects_by_markers() -> None:
-    assert pins(read({"pylock.toml": PYLOCK})) == ["web==1 --hash=sha256:aa"]
-    assert len(pins(read({"pylock.toml": PYLOCK}, extras=("pdf",), groups=("dev",)))) == 3
+    assert read({"pylock.toml": PYLOCK}).locked == {"web": ["1"]}
+    assert len(read({"pylock.toml": PYLOCK}, extras=("pdf",), groups=("dev",)).locked) == 3
 
 
-def test_requirements_files_as_pip_reads_them() -> None:
+def test_only_flowctl_and_local_packages_are_changed_in_requirements_files() -> None:
+    options = "-i https://example.org/simple --future-option"
     files = {
         "pyproject.toml": "[tool.ruff]",
         "requirements.txt": "-r requirements/base.txt\r\n-e ./libs/common\r\n-e ../other\r\n-e /src/flowctl\r\n",
-        "requirements/base.txt": "-i https://example.org/simple\n-c pins.txt\n-r ../requirements.txt\n"
-        "web==1 \\\n    --hash=sha256:aa\n    # via x\nsix  # why\nflowctl-cluster==9\n",
+        "requirements/base.txt": f"{options}\n-cpins.txt\n-r ../requirements.txt\n"
+        "web==1 \\\n --hash=sha256:aa\n    # via x\nsix -C a=b # why\nflowctl-cluster==9\n",
         "requirements/pins.txt": "six<2",
         **COMMON,
     }
     found = read(files)
-    assert (pins(found), found.packages) == (["web==1 --hash=sha256:aa"], ["six", "base"])
-    assert (found.options, found.constraints) == (
-        ["--index-url https://example.org/simple"],
-        ["six<2"],
-    )
+    assert lines(found) == {
+        "requirements.txt": ["-r requirements/base.txt", "common"],
+        "requirements/base.txt": [options, "-cpins.txt", "web==1  --hash=sha256:aa", "six -C a=b"],
+        "requirements/pins.txt": ["six<2"],
+    }
+    assert (found.tool, found.addresses) == (Tool.PIP, ["https://example.org/simple"])
+    assert found.imported["common"].requires == ["base"]
     assert found.warnings == [
         "requirements.txt: ../other is outside of the project and is not installed"
     ]
 
 
 def test_a_package_with_setup_py_is_installed_for_its_dependencies() -> None:
-    assert read({"requirements.txt": "-e .[a]", "setup.py": ""}).packages == ["./.[a]"]
+    found = read({"requirements.txt": "-e .[a]", "setup.py": ""})
+    assert lines(found) == {"requirements.txt": ["./.[a]"]}
+
+
+@pytest.mark.parametrize(
+    ("pins", "more", "file"),
+    [
+        ("Acme==1\nsix==1\nbase==1", "", "requirements.txt"),
+        ("-e .\nsix==1", "", "requirements.txt"),
+        ("sphinx==8", "", "pyproject.toml"),
+        ("acme==1\nsix==1", "[tool.uv]\nindex-url = 'https://example.org/s'", "pyproject.toml"),
+    ],
+)
+def test_pins_beside_a_pyproject_are_used_or_reported(pins: str, more: str, file: str) -> None:
+    found = read({"pyproject.toml": NEEDS + more, "requirements.txt": pins})
+    assert found.file == file
+    assert ("do not use requirements.txt" in "".join(found.warnings)) == (file == "pyproject.toml")
+
+
+def test_versions_that_differ_from_the_installed_ones_are_named() -> None:
+    here = {"web": "1.4", "base": "2", "test": "9", "six": "1.0"}
+    (warning,) = differences(read({"pyproject.toml": PYPROJECT, "uv.lock": UV_LOCK}), here)
+    assert ": web 1.5 (here 1.4); install from uv.lock" in warning
+    found = read({"requirements.txt": "web>=2\nbase==2.0\nsix\n-c c.txt", "c.txt": "six==1.1"})
+    (warning,) = differences(found, here)
+    assert ": six 1.1 (here 1.0), web >=2 (here 1.4);" in warning
+    (warning,) = unpinned(found, here)
+    assert "does not pin web (here 1.4):" in warning
 
 
 @pytest.mark.parametrize(
@@ -177,7 +209,6 @@ def test_a_package_with_setup_py_is_installed_for_its_dependencies() -> None:
     [
         ({"pyproject.toml": PYPROJECT}, {"extras": ("pdfx",)}, 'no extra "pdfx"; did you mean "pdf-x"'),
         ({"uv.lock": UV_LOCK}, {"groups": ("x",)}, 'uv.lock: there is no group "x"; it has dev'),
-        ({"pyproject.toml": POETRY, "poetry.lock": ""}, {}, "lacks web; run `poetry lock`"),
         ({"requirements.txt": "six\nweb=1"}, {}, 'requirements.txt:2: "web=1" is not a package'),
         ({"requirements.txt": "-r gone.txt"}, {}, 'requirements.txt:1: there is no file "gone.txt"'),
         ({"requirements.txt": ""}, {"extras": ("a",)}, "need a lock file or pyproject.toml"),
@@ -193,36 +224,14 @@ def test_errors_name_the_file(files: dict[str, str], keys: dict[str, Any], messa
 
 
 NEEDS = '[project]\nname = "shop"\ndependencies = ["acme", "six"]\n'
-UV_INDEX = '[[tool.uv.index]]\nname = "own"\nurl = "https://example.org/s"\nexplicit = true\n'
-POETRY_INDEX = """
-[tool.poetry.dependencies]
-acme = {version = "*", source = "own"}
-[[tool.poetry.source]]
-name = "own"
-url = "https://example.org/s"
-priority = "explicit"
-"""
-
-
-@pytest.mark.parametrize(
-    ("text", "tool"),
-    [(NEEDS + UV_INDEX + '[tool.uv.sources]\nacme = {index = "own"}', "uv"), (POETRY_INDEX, "poetry")],
-)  # fmt: skip
-def test_a_package_of_an_explicit_index_needs_a_lock_file(text: str, tool: str) -> None:
-    with pytest.raises(InvalidInput, match=f'acme comes from .* "own".* run `{tool} lock`'):
-        read({"pyproject.toml": text})
-
-
-def test_an_explicit_index_serves_no_other_package() -> None:
-    assert read({"pyproject.toml": NEEDS + UV_INDEX}).options == []
 
 
 def test_a_member_has_the_sources_of_its_workspace() -> None:
     top = '[tool.uv.workspace]\nmembers = ["apps/*"]\n[tool.uv.sources]\nacme = '
     files = {"apps/shop/pyproject.toml": NEEDS, "other/pyproject.toml": NEEDS, **COMMON}
     files["pyproject.toml"] = top + '{path = "libs/common"}'
-    assert read(files, path="apps/shop").packages == ["base", "six"]
-    assert read(files, path="other").packages == ["acme", "six"]
+    assert read(files, path="apps/shop").requirements == ["six", "base"]
+    assert read(files, path="other").requirements == ["acme", "six"]
     files["pyproject.toml"] = top + "{workspace = true}"
     with pytest.raises(InvalidInput, match="acme is a member of a workspace; run `uv lock`"):
         read(files, path="apps/shop")
@@ -233,7 +242,7 @@ def test_a_local_package_with_extension_modules_is_installed(lock: dict[str, str
     setup = "setup(ext_modules=[])"
     files = {"pyproject.toml": PYPROJECT, "setup.py": setup, "libs/common/setup.py": setup}
     found = read(files | COMMON | lock)
-    assert [line for line in pins(found) if line.startswith(".")] == ["./libs/common"]
+    assert found.compiled == [".", "libs/common"]
     assert found.folders[0] == "."
     assert "libs/common" not in found.folders
 
@@ -318,3 +327,12 @@ def test_a_uv_lock_is_outdated_if_it_does_not_meet_an_edit(
 def test_a_poetry_lock_is_outdated_if_its_version_is_excluded(new: str, is_outdated: bool) -> None:
     found = read({"pyproject.toml": POETRY.replace("^1.2", new), "poetry.lock": POETRY_LOCK})
     assert ("has web 1.5 instead of" in found.outdated) is is_outdated
+
+
+def test_a_poetry_lock_is_outdated_if_it_lacks_a_package_or_an_extra() -> None:
+    found = read({"pyproject.toml": POETRY, "poetry.lock": ""})
+    assert "lacks web[fast]; run `poetry lock`" in found.outdated
+    lock = POETRY_LOCK.replace('name = "loop"', 'name = "other"').replace(
+        "files", "groups = []\nfiles"
+    )
+    assert "lacks web[fast]" in read({"pyproject.toml": POETRY, "poetry.lock": lock}).outdated

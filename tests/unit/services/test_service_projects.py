@@ -25,7 +25,7 @@ from flowctl.model.networks import snapshots
 from flowctl.render.networks.changes import plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
-from flowctl.services.networks import applying, recipes, renaming, undo, versions
+from flowctl.services.networks import applying, python_flows, recipes, renaming, undo, versions
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.records import retention
 from flowctl.services.sources import env_files
@@ -171,6 +171,40 @@ def test_an_ignored_module_is_refused(me: Control, project: Path) -> None:
         plan(me, project)
 
 
+def test_an_ignored_module_that_the_code_imports_is_named(me: Control, project: Path) -> None:
+    files = {
+        TASKS: "from .gen import api\ndef f(): pass",
+        "src/shop/gen/api.py": "",
+        ".gitignore": "gen/",
+    }
+    (warning,) = plan(me, write(project, files)).warnings
+    assert "imports src/shop/gen/api.py, which .gitignore" in warning
+    assert 'exclude: ["!/src/shop/gen"]' in warning
+    source = {"project": ".", "module": "shop.tasks", "exclude": ["!/src/shop/gen"]}
+    assert not plan(me, project, {"source": source}).warnings
+
+
+def test_an_app_in_a_workspace_uploads_the_workspace(
+    me: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code = "import member_pb2, flowctl\napp = flowctl.App('n')\n@app.task\ndef f() -> None: pass"
+    files = {
+        "pyproject.toml": '[tool.uv.workspace]\nmembers = ["apps/*"]',
+        ".gitignore": "*_pb2.py",
+        "apps/a/pyproject.toml": '[project]\nname = "a"\ndependencies = ["pytest==1"]',
+        "apps/a/src/member_tasks.py": code,
+        "apps/a/src/member_pb2.py": "",
+    }
+    top = write(tmp_path / "workspace", files)
+    monkeypatch.chdir(top / "apps/a")
+    (planned,) = applying.plan(me, python_flows.read("member_tasks:app"))
+    source = planned.recipe.spec.processors[0].source
+    assert (source.project, source.path) == (str(top), "apps/a")
+    ignored, versions = planned.warnings
+    assert "imports apps/a/src/member_pb2.py" in ignored
+    assert f"pytest 1 (here {pytest.__version__})" in versions
+
+
 @pytest.mark.slow
 def test_only_changed_dependencies_build_another_environment(me: Control, project: Path) -> None:
     wheel(project / "wheels")
@@ -246,6 +280,22 @@ def test_an_env_file_refers_to_earlier_files_and_reports_unset_names(
     assert found.values == {"DB_AT": "db", "EMPTY_": "", "URL": "db/a", "B": "bc", "C": "x"}
     with pytest.raises(InvalidInput, match=r"^\.env:2: a required variable is not set$"):
         env_files.parse("A=\nB=${A:?needed}", ".env", {})
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("${HOST:-${OTHER}}", "db"), ("${NONE:-${HOST}}/a", "db/a"), ("${NONE-a${NONE:-b}c}d", "abcd"),
+        ("${HOST:-${NONE:?}}", "db"), ("${HOST:+-h ${HOST}}", "-h db"), ("${NONE:+x}y", "y"),
+    ],
+)  # fmt: skip
+def test_references_in_an_env_file_may_be_nested(text: str, value: str) -> None:
+    assert env_files.parse(f"A={text}", ".env", {"HOST": "db"}, warn=pytest.fail) == {"A": value}
+
+
+def test_an_unclosed_reference_is_refused() -> None:
+    with pytest.raises(InvalidInput, match=r"^\.env:1: a reference lacks its closing"):
+        env_files.parse("A=${B:-${C}", ".env", {})
 
 
 def test_an_outdated_lock_file_is_refused(me: Control, project: Path) -> None:

@@ -1,0 +1,86 @@
+"""The variables of a processor that its build gets: indexes, their logins, and those that requirements name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from urllib.parse import quote
+
+from agentd.provisioning.git_urls import passwords
+from flowctl.model.networks.secret import MIN_LENGTH
+
+ReadVariables = Callable[[Callable[[str], bool]], Mapping[str, str]]
+"""Returns the variables of a processor whose names a function accepts, with decrypted secrets."""
+_INDEX = re.compile(r"(PIP|UV)_(EXTRA_)?INDEX_URL|UV_(DEFAULT_)?INDEX")
+_LOGIN = re.compile(r"(UV_INDEX|POETRY_HTTP_BASIC)_\w+_(USERNAME|PASSWORD)")
+_REFERENCE = re.compile(r"\$\{([A-Z0-9_]+)\}")
+_USER = re.compile(r"(?<=://)[^/\s]*@")
+_PREFIX = "FLOWCTL_BUILD_"
+"""Begins the names of referenced variables, so that a file cannot make `PATH` or the like one of them."""
+
+
+class BuildVariables:
+    """The values for one build."""
+
+    def __init__(self, read: ReadVariables, lines: Iterable[str]) -> None:
+        """Read the variables of the tools, and those to which `lines` refer."""
+        self._named = {name for line in lines for name in _REFERENCE.findall(line)}
+        self._values = read(lambda name: name in self._named or _is_of_tool(name))
+
+    def environment(self) -> dict[str, str]:
+        """Return the variables for the tools."""
+        named = {_PREFIX + name: self._values[name] for name in self._named & self._values.keys()}
+        own = {name: value for name, value in self._values.items() if _is_of_tool(name)}
+        if index := own.get("UV_DEFAULT_INDEX") or own.get("UV_INDEX_URL"):
+            own.setdefault("PIP_INDEX_URL", _without_name(index))  # or that of the host would win
+        return named | own
+
+    def renamed(self, line: str) -> str:
+        """Return a line with its references as the tools get them; the values stay out of files."""
+        return _REFERENCE.sub(
+            lambda found: f"${{{_PREFIX}{found[1]}}}" if found[1] in self._values else found[0],
+            line,
+        )
+
+    def expanded(self, text: str) -> str:
+        """Return a text with the values in place of its references."""
+        return _REFERENCE.sub(lambda found: self._values.get(found[1], found[0]), text)
+
+    def missing(self) -> list[str]:
+        """Return the referenced variables that the processor lacks."""
+        return sorted(self._named - self._values.keys())
+
+    def indexes(self) -> list[str]:
+        """Return the addresses of the indexes that the variables name."""
+        values = (value for name, value in self._values.items() if _INDEX.fullmatch(name))
+        return [_without_name(word) for value in values for word in value.split()]
+
+    def secrets(self) -> Iterator[str]:
+        """Yield what logs must not contain."""
+        for name, value in self._values.items():
+            is_referenced = name in self._named and len(value) >= MIN_LENGTH
+            if is_referenced or name.endswith("_PASSWORD") or self._is_token(name):
+                yield from (value, quote(value, safe=""))
+            yield from (secret for word in value.split() for secret in passwords(word))
+        yield from (secret for index in self.indexes() for secret in passwords(index))
+
+    def identity(self) -> list[tuple[str, str]]:
+        """Return what selects packages; a new password does not."""
+        return sorted(
+            (name, "" if name.endswith("_PASSWORD") else _USER.sub("", value))
+            for name, value in self._values.items()
+        )
+
+    def _is_token(self, name: str) -> bool:
+        """Return whether a variable is a user name without a password."""
+        password = name.removesuffix("_USERNAME") + "_PASSWORD"
+        return name.endswith("_USERNAME") and not self._values.get(password)
+
+
+def _is_of_tool(name: str) -> bool:
+    return bool(_INDEX.fullmatch(name) or _LOGIN.fullmatch(name))
+
+
+def _without_name(index: str) -> str:
+    """Return the address of an index that uv takes as `NAME=URL`."""
+    return re.sub(r"^[\w.-]+=", "", index)

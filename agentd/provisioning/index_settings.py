@@ -1,0 +1,212 @@
+"""What a host has configured for pip and uv, and how each tool gets the index of the other.
+
+Without that, the tool that is not configured would take a public package in place of a private one.
+"""
+
+from __future__ import annotations
+
+import configparser
+import os
+import re
+import tomllib
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from flowctl.errors import BuildFailed
+from flowctl.recipe.dependencies.collected import Table
+
+PYPI = "https://pypi.org/simple"
+_CONNECTION = {
+    "cert": ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"),
+    "client-cert": ("SSL_CLIENT_CERT",),
+    "proxy": ("HTTP_PROXY", "HTTPS_PROXY"),
+    "trusted-host": ("UV_INSECURE_HOST",),
+}
+"""Settings of pip, with the variables that mean the same to uv and Poetry."""
+_SELECTION = ("index-url", "extra-index-url", "find-links", "no-index", "constraint")
+_HARMLESS = re.compile(
+    r"(default-)?timeout|retries|(no-)?cache-dir|config-file|quiet|verbose|progress-bar|no-input|no-color"
+    r"|disable-pip-version-check|root-user-action|break-system-packages|require-virtualenv|no-.*warn.*"
+)
+"""Settings of pip that have no effect on what is installed."""
+_FILES = ("cert", "client-cert", "constraint", "find-links", "index-url", "extra-index-url")
+
+
+def is_pypi(index: str) -> bool:
+    """Return whether an address is that of PyPI."""
+    return bool(re.match(r"https://pypi\.(python\.)?org(/|$)", index))
+
+
+def default_index(settings: Table) -> str:
+    """Return the index with which settings of uv replace PyPI; empty for none."""
+    listed = (index.get("url") for index in settings.get("index", ()) if index.get("default"))
+    return str(next(listed, "") or settings.get("index-url", ""))
+
+
+class IndexSettings:
+    """The settings of pip and uv in the files of this host, and in the variables of a build."""
+
+    def __init__(self, variables: Mapping[str, str]) -> None:
+        self._variables = variables
+        self._pip = _pip_settings(variables)
+        self._uv = _uv_settings(variables)
+        self._uv_pip = self._uv | self._uv.get("pip", {})
+        self.pip_index = self._pip.get("index-url", "")
+        named = variables.get("UV_DEFAULT_INDEX") or variables.get("UV_INDEX_URL")
+        self.uv_index = named or default_index(self._uv_pip)
+        self.has_uv_project_index = bool(named or default_index(self._uv))
+        """Whether `uv lock` has an index; it does not read the table `pip`."""
+
+    @property
+    def mirror(self) -> str:
+        """The index that replaces PyPI on this host; empty for none."""
+        return next(
+            (url for url in (self.pip_index, self.uv_index) if url and not is_pypi(url)), ""
+        )
+
+    @property
+    def replaces_pypi(self) -> bool:
+        """Whether packages of PyPI come from a mirror or from folders."""
+        return bool(self.mirror or self._has_no_index or self._uv_pip.get("no-index"))
+
+    @property
+    def needs_pip(self) -> bool:
+        """Whether pip has a setting that cannot be given to uv."""
+        unknown = self._pip.keys() - {*_CONNECTION, *_SELECTION}
+        return not all(map(_HARMLESS.fullmatch, unknown))
+
+    @property
+    def needs_uv(self) -> bool:
+        """Whether only uv is told where packages are, in a way that cannot be given to pip."""
+        has_own = (
+            self._uv_extras() or self._uv_pip.get("find-links") or self._uv_pip.get("no-index")
+        )
+        return bool(has_own) and not (self.pip_index or self._has_no_index)
+
+    @property
+    def indexes(self) -> list[str]:
+        """Where packages are searched, for messages."""
+        default = [] if self._has_no_index else [self.mirror or PYPI]
+        extras = [*self._uv_extras(), *self._places("extra-index-url")]
+        return [*default, *extras, *self._places("find-links")]
+
+    @property
+    def _has_no_index(self) -> bool:
+        return self._pip.get("no-index", "").lower() in ("1", "true", "yes", "on")
+
+    def connection(self) -> dict[str, str]:
+        """Return the variables that give the certificates and the proxy of pip to uv and Poetry."""
+        return {
+            name: " ".join(self._pip[key].split()) if key == "trusted-host" else self._pip[key]
+            for key, names in _CONNECTION.items()
+            for name in names
+            if self._pip.get(key)
+        }
+
+    def for_pip(self) -> dict[str, str]:
+        """Return the variables for pip, which gets the index of uv unless it has one."""
+        return {"PIP_INDEX_URL": self.uv_index} if self.uv_index and not self.pip_index else {}
+
+    def for_uv_pip(self) -> tuple[list[str], dict[str, str]]:
+        """Return the options and variables with which `uv pip` searches where pip does."""
+        options = [f"--constraint={file}" for file in self._pip.get("constraint", "").split()]
+        variables = self.connection()
+        if self._has_no_index:
+            options.append("--no-index")
+        if self.pip_index:
+            variables["UV_DEFAULT_INDEX"] = self.pip_index
+        if links := self._places("find-links"):
+            own = self._variables.get("UV_FIND_LINKS")
+            variables["UV_FIND_LINKS"] = ",".join(filter(None, [own, *links]))
+        if extras := self._places("extra-index-url"):
+            own = self._variables.get("UV_EXTRA_INDEX_URL")
+            variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [own, *extras]))
+        if extras and not self._uv_extras():
+            options.append("--index-strategy=unsafe-best-match")  # the only strategy of pip
+        return options, variables
+
+    def for_container(self) -> tuple[dict[str, str], list[str]]:
+        """Return the settings as variables, and the files and folders of this host that they name."""
+        variables = {
+            f"PIP_{key.upper().replace('-', '_')}": value
+            for key, value in self._pip.items()
+            if key in (*_CONNECTION, *_SELECTION)
+        }
+        if self.uv_index:
+            variables["UV_DEFAULT_INDEX"] = self.uv_index
+        places = (_path_of(place) for key in _FILES for place in self._places(key))
+        return variables, [path for path in places if path.startswith("/")]
+
+    def _places(self, key: str) -> list[str]:
+        """Return the values of a setting of pip, without missing folders, which pip ignores and uv does not."""
+        places = self._pip.get(key, "").split()
+        return [place for place in places if not _path_of(place) or Path(_path_of(place)).exists()]
+
+    def _uv_extras(self) -> list[str]:
+        listed = [item["url"] for item in self._uv_pip.get("index", ()) if not item.get("default")]
+        named = (self._variables.get(name, "") for name in ("UV_INDEX", "UV_EXTRA_INDEX_URL"))
+        return [*" ".join(named).split(), *listed, *self._uv_pip.get("extra-index-url", ())]
+
+
+def _path_of(place: str) -> str:
+    """Return the file or folder that a setting names; empty for a remote address."""
+    if place.startswith("file:"):
+        return unquote(urlsplit(place).path)
+    return "" if "://" in place else place
+
+
+def _config_folders(variables: Mapping[str, str]) -> tuple[list[Path], Path]:
+    """Return the folders with the settings of the system, and that of the user."""
+    system = (variables.get("XDG_CONFIG_DIRS") or "/etc/xdg").split(os.pathsep)
+    user = variables.get("XDG_CONFIG_HOME") or _home(variables) / ".config"
+    return list(map(Path, system)), Path(user)
+
+
+def _home(variables: Mapping[str, str]) -> Path:
+    return Path(variables.get("HOME") or os.path.expanduser("~"))  # noqa: PTH111
+
+
+def _pip_files(variables: Mapping[str, str]) -> Iterator[Path]:
+    """Yield the files that pip reads; later ones override earlier ones."""
+    system, user = _config_folders(variables)
+    named = variables.get("PIP_CONFIG_FILE", "")
+    if named == os.devnull:
+        return
+    yield from (folder / "pip/pip.conf" for folder in system)
+    yield Path("/etc/pip.conf")
+    if named and Path(named).exists():
+        yield Path(named)
+    else:
+        yield from (_home(variables) / ".pip/pip.conf", user / "pip/pip.conf")
+
+
+def _pip_settings(variables: Mapping[str, str]) -> dict[str, str]:
+    parser = configparser.RawConfigParser()
+    for file in _pip_files(variables):
+        try:
+            parser.read(file, encoding="utf-8")
+        except (configparser.Error, UnicodeError):
+            # The message of the error repeats the line, which may contain a password.
+            raise BuildFailed(f"{file} is invalid", remedy="check it: pip config list") from None
+    items = [
+        item for name in ("global", "install") if name in parser for item in parser.items(name)
+    ]
+    items += [(name[4:], value) for name, value in variables.items() if name.startswith("PIP_")]
+    return {key.lower().replace("_", "-").lstrip("-"): value for key, value in items if value}
+
+
+def _uv_settings(variables: Mapping[str, str]) -> dict[str, Any]:
+    system, user = _config_folders(variables)
+    files = [folder / "uv/uv.toml" for folder in (Path("/etc"), *reversed(system), user)]
+    if named := variables.get("UV_CONFIG_FILE"):
+        files = [Path(named)]
+    elif variables.get("UV_NO_CONFIG", "").lower() in ("1", "true"):
+        files = []
+    settings: dict[str, Any] = {}
+    for file in files:
+        with suppress(OSError, ValueError):  # uv reports an invalid file
+            settings |= tomllib.loads(file.read_text("utf-8"))
+    return settings

@@ -1,0 +1,67 @@
+"""Fill a new environment with the packages of its code, and then with the `requirements` of its processor."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from agentd.provisioning import local_packages
+from agentd.provisioning.build_errors import with_indexes
+from agentd.provisioning.builds import BuildLog, run
+from agentd.provisioning.installers import Installers, Site
+from agentd.provisioning.packages import Packages
+from agentd.provisioning.project_install import ProjectInstallation
+from flowctl.clock import Clock
+from flowctl.errors import BuildFailed
+from flowctl.recipe.syntax.requirements import local_package
+
+INSTALL_SECONDS = 1200.0
+
+
+def install_on_host(
+    folder: Path, base: str, packages: Packages, log: BuildLog, clock: Clock, env: Mapping[str, str]
+) -> None:
+    """Make `folder` a virtual environment of the interpreter `base`; `env` are further variables of the tools.
+
+    Raises:
+        BuildFailed: a tool fails, or this host does not allow a locked package.
+    """
+
+    def run_here(command: Sequence[str], what: str, more: Mapping[str, str], cwd: Path) -> str:
+        return run(command, what, log=log, timeout=INSTALL_SECONDS, env={**env, **more}, cwd=cwd)
+
+    install(Site(base, run_here, tools=folder.parent), folder, packages, log, clock)
+
+
+def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: Clock) -> None:
+    """Make `folder` a virtual environment with these packages."""
+    tools = Installers(site, folder, packages.variables.environment(), log, clock)
+    tools.make_environment(is_empty=not packages.needs_tool)
+    work = folder.resolve() / "flowctl-build"
+    work.mkdir(mode=0o700)
+    project = packages.project
+    installation = ProjectInstallation(project, tools, packages.variables, work)
+    try:
+        if project.needs_tool:
+            installation.run()
+        if packages.requirements:
+            _install_requirements(tools, packages, work)
+    except BuildFailed as error:
+        indexes = [*project.found.addresses, *tools.settings.indexes]
+        message = with_indexes(error.message, installation.origins, indexes)
+        raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
+    local_packages.write_metadata(tools.site_packages, project.found.imported)
+    shutil.rmtree(work)
+
+
+def _install_requirements(tools: Installers, packages: Packages, work: Path) -> None:
+    lines = packages.requirements
+    file = work / "requirements.txt"
+    file.write_text("".join(f"{packages.variables.renamed(line)}\n" for line in lines), "utf-8")
+    options = ["--require-hashes"] if any("--hash=" in line for line in lines) else []
+    # From its cache, uv would take the wheel of a local package as it was before an edit.
+    for local in filter(None, map(local_package, lines)) if tools.prefers_uv else ():
+        name = local.before.partition("@")[0].partition("[")[0].strip()
+        options.append(f"--refresh-package={name}" if name else "--refresh")
+    tools.install([*dict.fromkeys(options), "-r", str(file)])

@@ -1,0 +1,221 @@
+"""Runs uv, pip and Poetry for one new environment, on this host or in a container.
+
+A tool that is missing or too old is installed from the index of the host.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.util
+import re
+import shutil
+import sys
+import sysconfig
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from agentd.provisioning.builds import BuildLog, build_once, tool_environment
+from agentd.provisioning.index_settings import IndexSettings
+from flowctl.clock import Clock
+from flowctl.errors import BuildFailed
+from flowctl.recipe.dependencies.pyproject import allows
+
+INSTALLING = "installing the requirements"
+_VERSIONS = {"uv": ">=0.13", "poetry": ">=2.1,<3", "pip": ">=22.3"}
+_PIP_INSTALL = ("install", "--no-input", "--progress-bar=off", "--disable-pip-version-check")
+_UV_INSTALL = ("pip", "install", "--compile-bytecode", "--no-progress")
+_PIP_RUNNER = "__pip-runner__.py"
+"""The program by which pip, from 22.3 on, runs itself in other environments."""
+_FIND_PIP = (
+    "import importlib.util as u, os; pip = u.find_spec('pip'); "
+    f"file = pip and os.path.join(os.path.dirname(pip.origin), '{_PIP_RUNNER}'); "
+    "print('pip', file if file and os.path.exists(file) else 'is missing')"
+)
+_POETRY_VERSION = "import importlib.metadata as m; print('poetry', m.version('poetry'))"
+
+
+@dataclass(frozen=True)
+class Site:
+    """Where the programs of a build run."""
+
+    python: str
+    """The interpreter on which the environment is based."""
+    run: Callable[[Sequence[str], str, Mapping[str, str], Path], str]
+    """Takes a command, what it does, further variables and its directory; returns its output."""
+    tools: Path
+    """The folder for missing tools."""
+    is_host: bool = True
+
+
+class Installers:
+    """The tools that fill the virtual environment `folder`."""
+
+    def __init__(
+        self, site: Site, folder: Path, variables: Mapping[str, str], log: BuildLog, clock: Clock
+    ) -> None:
+        self._site = site
+        self._variables = variables
+        self._clock = clock
+        self.log = log
+        self.folder = folder
+        self.python = str(folder / "bin" / "python")
+        self._host_uv = find_uv() if site.is_host else ""
+        self._has_pip = False
+
+    @cached_property
+    def settings(self) -> IndexSettings:
+        """The indexes of the host and the processor."""
+        return IndexSettings(tool_environment() | dict(self._variables))
+
+    @property
+    def site_packages(self) -> Path:
+        """The folder of the installed packages."""
+        return next(self.folder.glob("lib/*/site-packages"))
+
+    def make_environment(self, *, is_empty: bool) -> None:
+        """Create the virtual environment."""
+        self._has_pip = self._site.is_host and not (self._host_uv or is_empty)
+        self._make(self._site.python, self.folder, with_pip=self._has_pip)
+
+    def run(
+        self,
+        command: Sequence[str],
+        what: str = INSTALLING,
+        variables: Mapping[str, str] | None = None,
+        cwd: Path = Path("/"),
+    ) -> str:
+        """Run a tool with the logins of the build, and return its output."""
+        return self._site.run(command, what, {**self._variables, **(variables or {})}, cwd)
+
+    @property
+    def prefers_uv(self) -> bool:
+        """Whether uv, which is faster, installs a list that does not belong to pip."""
+        return bool(self._host_uv) and not self.settings.needs_pip
+
+    @property
+    def requires_uv(self) -> bool:
+        """Whether pip would not find the packages of this host."""
+        return bool(self._host_uv) and self.settings.needs_uv
+
+    def install(self, arguments: Sequence[str], cwd: Path = Path("/")) -> None:
+        """Install with arguments that mean the same to pip and uv."""
+        install = self.uv_install if self.prefers_uv else self.pip_install
+        install(arguments, cwd)
+
+    def pip_install(self, arguments: Sequence[str], cwd: Path = Path("/")) -> None:
+        """Install with pip."""
+        pip = [self.python, "-I", "-m", "pip"] if self._has_pip else self._pip_for(self.python)
+        self.run([*pip, *_PIP_INSTALL, *arguments], INSTALLING, self.settings.for_pip(), cwd)
+
+    def uv_install(self, arguments: Sequence[str], cwd: Path = Path("/")) -> None:
+        """Install with `uv pip`, from the indexes of pip."""
+        options, variables = self.settings.for_uv_pip()
+        command = [self._host_uv or self.uv, *_UV_INSTALL, "--python", self.python, *options]
+        self.run([*command, *arguments], INSTALLING, variables, cwd)
+
+    @cached_property
+    def uv(self) -> str:
+        """The program uv, in a version that reads all projects."""
+        if self._host_uv and self._fits("uv", [self._host_uv, "--version"]):
+            return self._host_uv
+        return str(self._provide("uv") / "bin" / "uv")
+
+    @cached_property
+    def poetry_python(self) -> str:
+        """An interpreter that has Poetry."""
+        for python in _poetry_interpreters() if self._site.is_host else ():
+            if self._fits("poetry", [python, "-I", "-c", _POETRY_VERSION]):
+                return python
+        return str(self._provide("poetry") / "bin" / "python")
+
+    def _make(self, base: str, folder: Path, *, with_pip: bool = False) -> None:
+        if self._host_uv:
+            command = [self._host_uv, "venv", "--allow-existing", "--no-project"]
+            command += ["--no-python-downloads", "--python", base]
+        else:
+            command = [base, "-I", "-m", "venv", *([] if with_pip else ["--without-pip"])]
+        self.run([*command, str(folder)], "making the environment")
+
+    def _pip_for(self, python: str) -> list[str]:
+        """Return the command that runs pip in an environment that lacks it."""
+        return [python, "-I", self._pip]
+
+    @cached_property
+    def _pip(self) -> str:
+        """The program that starts the pip of the base interpreter, or else another one."""
+        with suppress(BuildFailed):
+            output = self.run([self._site.python, "-I", "-c", _FIND_PIP], "looking for pip")
+            if found := re.search(r"^pip (/.+)", output, re.MULTILINE):
+                return found[1]
+        if wheel := bundled_pip():
+            return f"{wheel}/pip"
+        if not self._host_uv:
+            raise self.log.fail("there is no pip 22.3 or newer", remedy="install pip or uv")
+        return str(next(self._provide("pip").glob(f"lib/*/site-packages/pip/{_PIP_RUNNER}")))
+
+    def _fits(self, tool: str, command: Sequence[str]) -> bool:
+        """Return whether a command prints a version of a tool that builds can use."""
+        with suppress(BuildFailed):
+            output = self.run(command, f"looking for {tool}")
+            if found := re.search(rf"^{tool} (\d[\d.]*\d)", output, re.MULTILINE):
+                return allows(_VERSIONS[tool], found[1])
+        return False
+
+    def _provide(self, tool: str) -> Path:
+        """Return an environment that has a tool; builds on this host share it."""
+        requirement = tool + _VERSIONS[tool]
+        is_own = self._site.is_host and tool != "pip"  # pip must also run on the base interpreter
+        base = sys.executable if is_own else self._site.python
+        key = f"{requirement} {Path(base).resolve()}"
+        folder = self._site.tools / hashlib.sha256(key.encode()).hexdigest()[:24]
+
+        def fill(work: Path) -> None:
+            self._make(base, work)
+            self._install_tool(requirement, str(work / "bin" / "python"))
+
+        try:
+            build_once(folder, fill, clock=self._clock)
+        except BuildFailed as error:
+            place = "in the PATH of the agent" if self._site.is_host else "in the index of the host"
+            raise self.log.fail(str(error), remedy=f"provide {requirement} {place}") from error
+        return folder
+
+    def _install_tool(self, requirement: str, python: str) -> None:
+        """Install a tool without the variables of the processor, which must not choose it for others."""
+        settings = IndexSettings(tool_environment())
+        if self._host_uv:
+            options, variables = settings.for_uv_pip()
+            command = [self._host_uv, *_UV_INSTALL, "--python", python, *options]
+        else:
+            variables = settings.for_pip()
+            command = [*self._pip_for(python), *_PIP_INSTALL]
+        self._site.run([*command, requirement], f"installing {requirement}", variables, Path("/"))
+
+
+def find_uv() -> str:
+    """Return the uv beside flowctl or in the PATH; empty if there is none."""
+    if importlib.util.find_spec("uv") is not None:
+        beside = Path(sys.executable).with_name("uv")
+        if beside.exists():
+            return str(beside)
+    return shutil.which("uv") or ""
+
+
+def _poetry_interpreters() -> Iterator[str]:
+    """Yield the interpreters that may have Poetry: ours, and that of the program in the PATH."""
+    if importlib.util.find_spec("poetry") is not None:
+        yield sys.executable
+    if program := shutil.which("poetry"):
+        yield str(Path(program).resolve().with_name("python3"))
+
+
+def bundled_pip() -> Path | None:
+    """Return the wheel of pip that comes with the Python of this agent, if it has one."""
+    spec = importlib.util.find_spec("ensurepip")
+    folders = [Path(spec.origin).parent / "_bundled"] if spec and spec.origin else []
+    if shared := sysconfig.get_config_var("WHEEL_PKG_DIR"):
+        folders.append(Path(shared))
+    return next((wheel for folder in folders for wheel in sorted(folder.glob("pip-*.whl"))), None)

@@ -1,0 +1,62 @@
+"""Make the packages that are imported from a checkout known to installers and to `importlib.metadata`."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import zipfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from flowctl.recipe.dependencies.collected import LocalProject, name_in
+
+_WHEEL = "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
+_MARK = "FLOWCTL"
+"""A file by which the metadata of a placeholder is recognized."""
+
+
+def placeholder(folder: Path, name: str, package: LocalProject) -> Path:
+    """Write a wheel that has only the dependencies of a package, and return it."""
+    lines = [f"Requires-Dist: {requirement}" for requirement in package.requires]
+    stem = _stem(name, package)
+    files = {"METADATA": _metadata(name, package, lines), "WHEEL": _WHEEL, "RECORD": "", _MARK: ""}
+    wheel = folder / f"{stem}-py3-none-any.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        for file, text in files.items():
+            archive.writestr(f"{stem}.dist-info/{file}", text)
+    return wheel
+
+
+def write_metadata(site: Path, packages: Mapping[str, LocalProject]) -> None:
+    """Replace the placeholders in an environment with the versions and entry points of these packages."""
+    for mark in list(site.glob(f"*.dist-info/{_MARK}")):
+        shutil.rmtree(mark.parent)
+    present = {name_in(folder.name.partition("-")[0]) for folder in site.glob("*.dist-info")}
+    for name in packages.keys() - present:
+        package = packages[name]
+        folder = site / f"{_stem(name, package)}.dist-info"
+        folder.mkdir()
+        (folder / "METADATA").write_text(_metadata(name, package, []))
+        if package.entry_points:
+            (folder / "entry_points.txt").write_text(package.entry_points, "utf-8")
+
+
+def is_installed_from(site: Path, folder: Path) -> bool:
+    """Return whether an environment has a package that was built from a folder."""
+    origins = (json.loads(file.read_bytes()) for file in site.glob("*.dist-info/direct_url.json"))
+    return any(origin["url"].rstrip("/") == folder.as_uri() for origin in origins)
+
+
+def add_module_finder(site: Path) -> None:
+    """Let packages that are imported from the checkout find the modules that their build has made."""
+    shutil.copyfile(Path(__file__).with_name("built_modules.py"), site / "_flowctl_built.py")
+    (site / "_flowctl_built.pth").write_text("import _flowctl_built; _flowctl_built.install()\n")
+
+
+def _stem(name: str, package: LocalProject) -> str:
+    return f"{name.replace('-', '_')}-{package.version}"
+
+
+def _metadata(name: str, package: LocalProject, lines: list[str]) -> str:
+    head = ["Metadata-Version: 2.1", f"Name: {name}", f"Version: {package.version}"]
+    return "".join(f"{line}\n" for line in (*head, *dict.fromkeys(lines)))

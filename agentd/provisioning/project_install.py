@@ -1,0 +1,305 @@
+"""Let the tool of a project install its dependencies, in a temporary copy of the checkout."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import shutil
+import tomllib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from packaging.utils import canonicalize_name
+
+from agentd.provisioning import local_packages
+from agentd.provisioning.allowed_sources import check_locked
+from agentd.provisioning.build_variables import BuildVariables
+from agentd.provisioning.index_settings import default_index, is_pypi
+from agentd.provisioning.installers import INSTALLING, Installers
+from agentd.provisioning.sources import inside
+from flowctl import __version__
+from flowctl.recipe.dependencies import pyproject
+from flowctl.recipe.dependencies.collected import (
+    FLOWCTL_NAMES,
+    Dependencies,
+    Line,
+    LocalProject,
+    Table,
+    Tool,
+    dig,
+    name_in,
+)
+from flowctl.recipe.dependencies.requirement_files import GENERATED, PROJECT_URL
+
+POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")
+_RESOLVING = "resolving the dependencies"
+_READING = "reading the lock file"
+_STRONG_HASHES = ("sha256", "sha384", "sha512")
+
+
+@dataclass(frozen=True)
+class Project:
+    """The dependencies of a checkout."""
+
+    checkout: Path
+    found: Dependencies
+    extras: tuple[str, ...]
+    groups: tuple[str, ...]
+    allowed: Sequence[str]
+    """The sources that this host allows."""
+
+    @property
+    def needs_tool(self) -> bool:
+        """Whether there may be anything to install."""
+        found = self.found
+        has_lines = any(line.is_requirement for lines in found.lines.values() for line in lines)
+        return (
+            has_lines or bool(found.compiled) or found.tool in (Tool.UV, Tool.POETRY, Tool.PYLOCK)
+        )
+
+
+class ProjectInstallation:
+    """One installation; its files are in the folder `work`."""
+
+    def __init__(
+        self, project: Project, tools: Installers, variables: BuildVariables, work: Path
+    ) -> None:
+        self._project = project
+        self._found = project.found
+        self._tools = tools
+        self._variables = variables
+        self._work = work
+        self._copy = work / "project"
+        self.origins: dict[str, str] = {}
+        """The index of each locked package, for messages."""
+
+    def run(self) -> None:
+        """Install the packages, except those that are imported from the checkout."""
+        shutil.copytree(self._project.checkout, self._copy, symlinks=True)
+        if self._found.tool is Tool.UV:
+            self._with_uv()
+        elif self._found.tool is Tool.POETRY:
+            self._with_poetry()
+        elif self._found.tool is Tool.PYLOCK:
+            self._with_pylock()
+        else:
+            self._with_requirements()
+        self._build_own_extensions()
+
+    def _with_uv(self) -> None:
+        tools, top = self._tools, self._path(self._found.top)
+        variables = self._prepare_uv()
+        common = ["--python", tools.python, "--no-python-downloads", "--no-progress"]
+        if not self._found.is_locked:
+            (top / "uv.lock").unlink(missing_ok=True)
+            tools.run([tools.uv, "lock", *common], _RESOLVING, variables, top)
+        common += ["--frozen", "--no-default-groups", *self._uv_selection()]
+        listing = self._work / "pylock.toml"
+        export = [tools.uv, "export", *common, "--quiet", f"--output-file={listing}"]
+        tools.run(export, _READING, variables, top)
+        selected = self._select(tomllib.loads(listing.read_text("utf-8")).get("packages", ()))
+        skipped = [f"--no-install-package={name}" for name in self._begin(selected)]
+        sync = [tools.uv, "sync", *common, "--inexact", "--no-editable", "--compile-bytecode"]
+        tools.run([*sync, *skipped], INSTALLING, variables, top)
+
+    def _prepare_uv(self) -> dict[str, str]:
+        """Change the settings of uv in the copy, and return its variables."""
+        found, host = self._found, self._tools.settings
+        file = pyproject.file_in(found.top)
+        config = posixpath.normpath(f"{found.top}/uv.toml")
+
+        def allow(settings: dict[str, Any]) -> None:
+            settings.pop("required-version", None)  # hosts have one uv for all projects
+            settings.pop("managed", None)
+
+        def change(table: dict[str, Any]) -> None:
+            allow(table.get("tool", {}).get("uv", {}))
+            if not found.is_locked:
+                settings = table.setdefault("tool", {}).setdefault("uv", {})
+                settings.setdefault("exclude-dependencies", []).extend(sorted(found.skipped))
+
+        self._edit(file, change)
+        self._edit(config, allow)
+        variables = {**host.connection(), "UV_PROJECT_ENVIRONMENT": str(self._tools.folder)}
+        own = found.table(config) or dig(found.table(file), "tool", "uv")
+        if host.mirror and not (default_index(own) or host.has_uv_project_index):
+            variables["UV_DEFAULT_INDEX"] = host.mirror
+        return variables
+
+    def _uv_selection(self) -> list[str]:
+        found = self._found
+        options = [f"--extra={extra}" for extra in self._project.extras]
+        options += [f"--group={group}" for group in self._project.groups]
+        name = pyproject.own_name(found.table(pyproject.file_in(found.project)))
+        return [*options, f"--package={name}"] if found.project != found.top else options
+
+    def _with_poetry(self) -> None:
+        if not self._found.is_locked:
+            self._edit(pyproject.file_in(self._found.top), self._prepare_poetry)
+            (self._path(self._found.top) / "poetry.lock").unlink(missing_ok=True)
+            self._run_poetry(["lock"], _RESOLVING, ())
+        install = ["install", "--no-root", f"--only={','.join(['main', *self._project.groups])}"]
+        install += [f"--extras={extra}" for extra in self._project.extras]
+        job = self._run_poetry([*install, "--dry-run"], _READING, sorted(self._found.skipped))
+        selected = self._select(json.loads(Path(f"{job}.out").read_bytes()))
+        skipped = self._begin(selected)
+        if selected.keys() - {*skipped}:
+            self._run_poetry([*install, "--compile"], INSTALLING, skipped)
+
+    def _prepare_poetry(self, table: dict[str, Any]) -> None:
+        """Remove the skipped packages from a pyproject.toml, and let the index of the host replace PyPI."""
+        skipped = self._found.skipped
+        for items in pyproject.standard_lists(table):
+            items[:] = [item for item in items if name_in(str(item)) not in skipped]
+        for named in pyproject.poetry_lists(table):
+            for name in [name for name in named if canonicalize_name(name) in skipped]:
+                del named[name]
+        sources = table["tool"]["poetry"].get("source", [])
+        has_primary = any(source.get("priority", "primary") == "primary" for source in sources)
+        if (mirror := self._tools.settings.mirror).startswith("http") and not has_primary:
+            table["tool"]["poetry"]["source"] = [{"name": "host-index", "url": mirror}, *sources]
+
+    def _run_poetry(self, arguments: Sequence[str], what: str, skipped: Sequence[str]) -> Path:
+        """Run a command of Poetry for the new environment, and return the file of its job."""
+        tools = self._tools
+        job = self._work / "poetry.json"
+        job.write_text(json.dumps({"skipped": skipped}))
+        runner = shutil.copy(POETRY_RUNNER, self._work)
+        command = [tools.poetry_python, "-I", str(runner), str(job), *arguments]
+        variables = {**tools.settings.connection(), "VIRTUAL_ENV": str(tools.folder)}
+        top = self._path(self._found.top)
+        tools.run([*command, "--no-interaction", "--no-ansi"], what, variables, top)
+        return job
+
+    def _with_pylock(self) -> None:
+        found = self._found
+        lock = found.table(found.file)
+        groups = (*self._project.groups, *map(canonicalize_name, lock.get("default-groups", ())))
+        selected = self._select(lock.get("packages", ()), groups)
+        skipped = self._begin(selected)
+        # uv does not get the extras and groups, which markers may name.
+        rest = [
+            {key: value for key, value in package.items() if key not in ("marker", "dependencies")}
+            for name, package in selected.items()
+            if name not in skipped
+        ]
+        for package in rest:
+            package.get("directory", {}).pop("editable", None)
+        if rest:
+            self._edit(found.file, lambda table: table.update(packages=rest))
+            self._tools.uv_install(["-r", str(self._path(found.file))], self._path(found.top))
+
+    def _select(self, packages: Sequence[Table], groups: Sequence[str] = ()) -> dict[str, Table]:
+        """Return the entries of a pylock.toml that apply to the interpreter, by name."""
+        return {
+            canonicalize_name(package["name"]): package
+            for package in packages
+            if self._found.applies(package.get("marker", ""), self._project.extras, groups)
+            and canonicalize_name(package["name"]) not in self._found.skipped
+        }
+
+    def _begin(self, selected: dict[str, Table]) -> list[str]:
+        """Check the packages, and install those of PyPI if the host replaces that; return what the tool skips."""
+        found = self._found
+        if found.is_locked:
+            check_locked(selected.values(), self._project.allowed)
+        self.origins = {name: item["index"] for name, item in selected.items() if "index" in item}
+        public = [name for name, index in self.origins.items() if is_pypi(index)]
+        mirrored = public if self._tools.settings.replaces_pypi else []
+        pins = [_pin(selected[name]) for name in mirrored]
+        for name in mirrored:
+            del self.origins[name]
+        for has_hash in (True, False):  # pip refuses lines with and without hashes in one file
+            if lines := [line for line in pins if ("--hash=" in line) == has_hash]:
+                self._tools.install(["--no-deps", "-r", self._write("mirrored.txt", lines)])
+        imported = [name for name in found.imported if "directory" in selected.get(name, {})]
+        return sorted({*found.skipped, *imported, *mirrored})
+
+    def _with_requirements(self) -> None:
+        """Install the lines with hashes, and then the others: pip refuses to mix them."""
+        found, tools = self._found, self._tools
+        lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
+        is_faster = found.tool is Tool.ANY and tools.prefers_uv
+        is_uv = is_faster or found.tool is Tool.UV_PIP or tools.requires_uv
+        install = tools.uv_install if is_uv else tools.pip_install
+        main = GENERATED if GENERATED in found.lines else found.file
+        for has_hash in sorted({line.has_hash for line in lines}, reverse=True):
+            for file in found.lines:
+                self._write_requirements(file, has_hash=has_hash)
+            options = ["--no-deps"] if has_hash else self._local_options(is_uv=is_uv)
+            install([*options, "-r", str(self._path(main))], self._copy)
+
+    def _write_requirements(self, file: str, *, has_hash: bool) -> None:
+        """Write a requirements file with the requirements of one kind, each at its line number."""
+
+        def is_kept(line: Line) -> bool:
+            if line.is_requirement:
+                return line.has_hash == has_hash
+            return has_hash or line.text != "--require-hashes"
+
+        texts = {line.number: line.text for line in self._found.lines[file] if is_kept(line)}
+        numbers = range(1, max(texts, default=0) + 1)
+        text = "".join(f"{texts.get(number, '')}\n" for number in numbers)
+        self._path(file).write_text(self._variables.renamed(self._located(text)), "utf-8")
+
+    def _local_options(self, *, is_uv: bool) -> list[str]:
+        """Return the options that keep the installer from searching an index for local packages and flowctl."""
+        found = self._found
+        packages = {name: item for name, item in found.imported.items() if item.is_required}
+        options = []
+        if is_uv:
+            options += ["--excludes", self._write("excludes.txt", sorted(found.skipped))]
+        else:
+            packages |= dict.fromkeys(FLOWCTL_NAMES, LocalProject(__version__, ""))
+        for name, package in packages.items():
+            # The version of some local packages is only known after a build, so any will do.
+            requires = [
+                name_in(line) if name_in(line) in packages else self._located(line)
+                for line in package.requires
+            ]
+            wheel = local_packages.placeholder(
+                self._work, name, replace(package, requires=requires)
+            )
+            options.append(str(wheel))
+        return options
+
+    def _located(self, text: str) -> str:
+        return text.replace(PROJECT_URL, self._copy.as_uri())
+
+    def _build_own_extensions(self) -> None:
+        """Build the package that contains the code, which tools may leave out, if it has extension modules."""
+        site = self._tools.site_packages
+        for folder in self._found.compiled:
+            if Path(self._found.home).is_relative_to(folder):
+                if not local_packages.is_installed_from(site, self._path(folder)):
+                    self._tools.install(["--no-deps", str(self._path(folder))])
+                local_packages.add_module_finder(site)
+
+    def _path(self, path: str) -> Path:
+        return inside(self._copy, path, self._tools.log)
+
+    def _write(self, name: str, lines: Sequence[str]) -> str:
+        (self._work / name).write_text("".join(f"{line}\n" for line in lines), "utf-8")
+        return str(self._work / name)
+
+    def _edit(self, file: str, change: Callable[[dict[str, Any]], None]) -> None:
+        """Change a TOML file of the copy."""
+        import tomlkit  # takes time
+
+        table = tomllib.loads(self._found.read(file) or "")
+        change(table)
+        if table != self._found.table(file):
+            self._path(file).write_text(tomlkit.dumps(table), "utf-8")
+
+
+def _pin(package: Table) -> str:
+    """Return the requirement for the version and the files of an entry of a pylock.toml."""
+    hashes = {
+        f"{kind}:{value}"
+        for file in (dig(package, "sdist"), *package.get("wheels", ()))
+        for kind, value in dig(file, "hashes").items()
+        if kind in _STRONG_HASHES
+    }
+    return " --hash=".join([f"{package['name']}=={package['version']}", *sorted(hashes)])

@@ -1,0 +1,290 @@
+"""uv, Poetry and pip install the dependencies of uploaded projects, from real indexes."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agentd.environments import build
+from agentd.provisioning.installers import find_uv
+from flowctl.errors import BuildFailed
+from flowctl.services.access import secret_values
+from flowctl.services.control import Control
+from tests.needs import need_program
+from tests.package_index import PASSWORD, USER, Indexes, digest, serving
+from tests.projects import write
+from tests.unit.services.test_service_projects import TASKS, apply, assignment, built
+from tests.wheels import wheel
+
+ORIGINS = """
+import importlib.metadata as m, json, sysconfig
+names = [d.name.replace("-", "_") for d in m.distributions(path=[sysconfig.get_path("purelib")])]
+print(json.dumps({name: getattr(__import__(name), "ORIGIN", "local") for name in names}))
+"""
+
+
+@pytest.fixture(scope="module")
+def poetry(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("poetry")
+    subprocess.run([find_uv(), "venv", "-q", folder], check=True)
+    subprocess.run([find_uv(), "pip", "install", "-q", "-p", folder, "poetry<3"], check=True)
+    return folder / "bin" / "poetry"
+
+
+@pytest.fixture
+def indexes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Indexes]:
+    """Indexes with a private package, of which the mirror of the host has a stranger's copy."""
+    for name in [name for name in os.environ if name.startswith(("PIP_", "UV_"))]:
+        monkeypatch.delenv(name)
+    with serving(tmp_path / "www") as found:
+        monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
+        monkeypatch.setenv("PIP_INDEX_URL", f"{found.url}/public")
+        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "tool-cache"))
+        monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+        found.add("private", "own", "1.0")
+        for name, version in (("own", "1.0"), ("base", "1.0"), ("base", "2.0"), ("base", "3.0b1")):
+            found.add("public", name, version)
+        found.add("public", "top", "1.0", "Requires-Dist: base")
+        yield found
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    return write(tmp_path / "project", {TASKS: "def f(): return 1\n", "src/shop/__init__.py": ""})
+
+
+def pyproject(*dependencies: str, more: str = "", name: str = "shop") -> str:
+    head = f'[project]\nname = "{name}"\nversion = "1"\nrequires-python = ">=3.11"\n'
+    return f"{head}dependencies = {json.dumps(dependencies)}\n{more}\n"
+
+
+def run_python(control: Control, code: str) -> str:
+    environment = built(control)
+    variables = {"PYTHONPATH": ":".join(environment.paths), "PYTHONDONTWRITEBYTECODE": "1"}
+    return subprocess.check_output([environment.python, "-c", code], env=variables, text=True)
+
+
+def origins(control: Control) -> dict[str, str]:
+    found = json.loads(run_python(control, ORIGINS))
+    return {name: origin for name, origin in found.items() if name != "shop"}
+
+
+def uv_lock(project: Path, indexes: Indexes, **variables: str) -> None:
+    variables["UV_DEFAULT_INDEX"] = f"{indexes.url}/public"
+    subprocess.run([find_uv(), "lock", "-q"], cwd=project, env=os.environ | variables, check=True)
+
+
+def with_secret(control: Control, variable: str, **others: str) -> dict[str, Any]:
+    secret_values.set_value(control.for_user("cli"), "n/index", PASSWORD)
+    return {"env": {variable: {"secret": "index"}, **others}}
+
+
+def assert_no_leak(control: Control) -> None:
+    paths = control.settings.paths
+    files = [file for top in (paths.cache, paths.logs) for file in top.rglob("*")]
+    plain = (file for file in files if file.is_file() and not file.is_symlink())
+    assert [file for file in plain if PASSWORD.encode() in file.read_bytes()] == []
+
+
+@pytest.mark.quick
+def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    shutil.copytree(indexes.folder / "private/own", project / "wheels")
+    wheel(project.parent, "flowctl_cluster")
+    settings = '[tool.uv]\nfind-links = ["wheels"]\nno-index = true\n[tool.uv.sources]\n'
+    settings += 'flowctl-cluster = {path = "../flowctl_cluster-1.0-py3-none-any.whl"}'
+    write(project, {"pyproject.toml": pyproject("own", "flowctl-cluster", more=settings)})
+    uv_lock(project, indexes)
+    apply(control, project)
+    assert origins(control) == {"own": "1.0 private"}
+
+
+@pytest.mark.slow
+def test_uv_applies_its_settings_without_a_lock_file(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    settings = '[tool.uv]\nconstraint-dependencies = ["base<2"]\nrequired-version = "==0.1"\n'
+    settings += 'sources = {common = {path = "libs/common"}, other = {path = "../other"}}'
+    files = {
+        "pyproject.toml": pyproject("common", "other", "flowctl-cluster", more=settings),
+        "libs/common/pyproject.toml": pyproject("top", name="common"),
+        "libs/common/common.py": "",
+    }
+    (warning,) = apply(control, write(project, files)).warnings
+    assert "other is outside of the project" in warning
+    assert origins(control) == {"top": "1.0 public", "base": "1.0 public", "common": "local"}
+    assert not [path for path in indexes.requests if "flowctl" in path or "other" in path]
+
+
+@pytest.mark.slow
+def test_uv_gets_the_login_of_a_locked_index_from_a_secret(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    index = f'[[tool.uv.index]]\nname = "corp"\nurl = "{indexes.url}/private"\nexplicit = true\n'
+    settings = f'[tool.uv.sources]\nown = {{index = "corp"}}\n{index}'
+    write(project, {"pyproject.toml": pyproject("own", more=settings)})
+    uv_lock(project, indexes, UV_INDEX_CORP_USERNAME=USER, UV_INDEX_CORP_PASSWORD=PASSWORD)
+    apply(control, project)
+    with pytest.raises(BuildFailed, match=r"`own==1.0`.*\(index: http.*/private\); give the login"):
+        built(control)
+    for allowed, refused in ((("project",), "pypi:own"), (("project", "pypi:*"), "http.*/private")):
+        with pytest.raises(BuildFailed, match=f'source "{refused}" is not allowed'):
+            build(assignment(control), settings=replace(control.settings, allowed_sources=allowed))
+    keys = with_secret(control, "UV_INDEX_CORP_PASSWORD", UV_INDEX_CORP_USERNAME=USER)
+    apply(control, project, keys)
+    assert origins(control) == {"own": "1.0 private"}
+    assert_no_leak(control)
+
+
+@pytest.mark.slow
+def test_locked_packages_of_pypi_come_from_the_mirror_with_their_hashes(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    write(project, {"pyproject.toml": pyproject("top")})
+    uv_lock(project, indexes)
+    lock = (project / "uv.lock").read_text()
+    lock = lock.replace(f'{indexes.url}/public"', 'https://pypi.org/simple"')
+    lock = lock.replace("/public/", "/gone/")
+    apply(control, write(project, {"uv.lock": lock}))
+    assert origins(control) == {"top": "1.0 public", "base": "2.0 public"}
+    right = digest(indexes.folder / "public/top/top-1.0-py3-none-any.whl")
+    apply(control, write(project, {"uv.lock": lock.replace(right, "0" * 64)}))
+    with pytest.raises(BuildFailed, match="Hash mismatch"):
+        built(control)
+
+
+@pytest.mark.slow
+def test_standard_metadata_may_name_local_packages(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    shutil.copytree(indexes.folder / "private/own", project / "my wheels")
+    needs = ("common[more] @ file:libs/common", "flowctl-cluster @ file:///nowhere")
+    more = (
+        'optional-dependencies = {more = ["own @ file:../../my%20wheels/own-1.0-py3-none-any.whl"]}'
+    )
+    files = {
+        "pyproject.toml": pyproject(*needs),
+        "libs/common/pyproject.toml": pyproject("base<2", name="common", more=more),
+        "libs/common/common.py": "",
+    }
+    apply(control, write(project, files))
+    assert origins(control) == {"common": "local", "base": "1.0 public", "own": "1.0 private"}
+
+
+@pytest.mark.slow
+def test_pylock_selects_by_extras(control: Control, project: Path, indexes: Indexes) -> None:
+    lock = 'lock-version = "1.0"\ncreated-by = "x"\nextras = ["pdf", "csv"]\n'
+    for name, extra in (("own", "pdf"), ("base", "csv")):
+        file = f"public/{name}/{name}-1.0-py3-none-any.whl"
+        hashes = f'{{sha256 = "{digest(indexes.folder / file)}"}}'
+        lock += (
+            f'[[packages]]\nname = "{name}"\nversion = "1.0"\nmarker = "\'{extra}\' in extras"\n'
+        )
+        lock += f'wheels = [{{url = "{indexes.url}/{file}", hashes = {hashes}}}]\n'
+    source = {"project": ".", "module": "shop.tasks", "extras": ["pdf"]}
+    apply(control, write(project, {"pylock.toml": lock}), {"source": source})
+    assert origins(control) == {"own": "1.0 public"}
+
+
+@pytest.mark.slow
+def test_pip_reads_its_options_and_a_login_from_a_secret(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    indexes.add("private", "base", "0.5")
+    indexes.add("private", "plugin", "1.0", "Requires-Dist: flowctl-cluster[api]")
+    write(indexes.folder, {"c.txt": "top==1.0"})
+    private = indexes.url.replace("//", f"//{USER}:${{TOKEN}}@") + "/private"
+    files = {
+        "requirements.txt": f"--pre --extra-index-url {private}\n-c {indexes.url}/c.txt\n-r more/a.txt",
+        "more/a.txt": "plugin\n-e .[all]\nflowctl-cluster==99",
+        "pyproject.toml": pyproject(more='optional-dependencies = {all = ["top"]}'),
+    }
+    apply(control, write(project, files))
+    with pytest.raises(BuildFailed, match=r"requirement plugin .*\(index: http.*/private, http"):
+        built(control)
+    apply(control, project, with_secret(control, "TOKEN"))
+    assert origins(control) == {
+        "plugin": "1.0 private",
+        "top": "1.0 public",
+        "base": "3.0b1 public",
+    }
+    assert not [path for path in indexes.requests if "flowctl" in path or "shop" in path]
+    assert_no_leak(control)
+
+
+def test_a_variable_cannot_lead_to_a_source_that_is_not_allowed(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    settings = replace(control.settings, allowed_sources=("project", "pypi:*"))
+    other = f"{indexes.url}/private"
+    for text, env in (
+        ("own", {"PIP_INDEX_URL": other}),
+        ("--pre ${MORE}\nown", {"MORE": f"-i {other}"}),
+    ):
+        apply(control, write(project, {"requirements.txt": text}), {"env": env})
+        with pytest.raises(BuildFailed, match="is not allowed"):
+            build(assignment(control), settings=settings)
+    assert indexes.requests == []
+
+
+@pytest.mark.slow
+def test_poetry_installs_with_and_without_its_lock_file(
+    control: Control, project: Path, poetry: Path, indexes: Indexes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PATH", f"{os.environ['PATH']}:{poetry.parent}")
+    extras = ('Requires-Dist: base; extra == "async"', 'Requires-Dist: orm[async]; extra == "pg"')
+    indexes.add("public", "orm", "1.0", "Provides-Extra: async", "Provides-Extra: pg", *extras)
+    settings = '[tool.poetry.dependencies]\nown = {source = "corp"}\n'
+    source = '[[tool.poetry.source]]\nname = "{}"\nurl = "{}"\npriority = "{}"\n'.format
+    settings += source("corp", f"{indexes.url}/private", "explicit")
+    write(
+        project, {"pyproject.toml": pyproject("orm[pg]", "own", "flowctl-cluster", more=settings)}
+    )
+    apply(control, project)
+    login = {"POETRY_HTTP_BASIC_CORP_USERNAME": USER}
+    keys = with_secret(control, "POETRY_HTTP_BASIC_CORP_PASSWORD", **login)
+    apply(control, project, keys)
+    expected = {"orm": "1.0 public", "base": "2.0 public", "own": "1.0 private"}
+    assert origins(control) == expected
+
+    settings += source("mirror", f"{indexes.url}/public", "primary")
+    write(project, {"pyproject.toml": pyproject("orm[pg]", "own", more=settings)})
+    variables = os.environ | login | {"POETRY_HTTP_BASIC_CORP_PASSWORD": PASSWORD}
+    subprocess.run([poetry, "lock", "-q"], cwd=project, env=variables, check=True)
+    indexes.add("public", "base", "2.5")
+    write(project, {"pyproject.toml": pyproject("orm[pg]>=1", "own", more=settings)})
+    apply(control, project, keys)
+    assert origins(control) == expected
+    assert_no_leak(control)
+
+
+EXTENSION = """
+#include <Python.h>
+static struct PyModuleDef definition = {PyModuleDef_HEAD_INIT, "_fast"};
+PyMODINIT_FUNC PyInit__fast(void) {
+    PyObject *module = PyModule_Create(&definition);
+    PyModule_AddIntConstant(module, "VALUE", 7);
+    return module;
+}
+"""
+
+
+@pytest.mark.slow
+def test_extension_modules_of_the_project_are_built(control: Control, project: Path) -> None:
+    need_program("gcc")
+    setup = "from setuptools import *\nsetup(ext_modules=[Extension('shop._fast', ['fast.c'])])"
+    files = {"pyproject.toml": pyproject(), "setup.py": setup, "fast.c": EXTENSION}
+    apply(control, write(project, files | {"requirements.txt": ""}))
+    first = built(control)
+    apply(control, write(project, {TASKS: "from ._fast import VALUE\ndef f(): return VALUE"}))
+    assert run_python(control, "import shop.tasks; print(shop.tasks.f())") == "7\n"
+    assert built(control).python == first.python
