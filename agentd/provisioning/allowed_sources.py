@@ -24,7 +24,7 @@ from flowctl.errors import BuildFailed, Misconfigured
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import full_name
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
-from flowctl.recipe.dependencies.collected import Table, dig
+from flowctl.recipe.dependencies.collected import Table, dig, is_outside
 from flowctl.recipe.syntax.requirements import ARCHIVES, packages, relative_path
 from flowctl.text.formatting import first_of
 
@@ -96,8 +96,8 @@ def check_packages(lines: Iterable[str], addresses: Iterable[str], allowed: Sequ
         check_address(_requirement(line), allowed)
 
 
-def check_locked(entries: Iterable[Table], allowed: Sequence[str]) -> None:
-    """Check entries of a pylock.toml; the files of the checkout are allowed with it.
+def check_locked(entries: Iterable[Table], folder: str, allowed: Sequence[str]) -> None:
+    """Check entries of a pylock.toml in a folder of a checkout, whose own files are allowed with it.
 
     Raises:
         SourceRefused: a package, its index or the place of one of its files is not allowed.
@@ -114,6 +114,8 @@ def check_locked(entries: Iterable[Table], allowed: Sequence[str]) -> None:
             url = file.get("url", "")
             if url and not (server and urlsplit(url).netloc == server):
                 _check(url, allowed)
+            if is_outside(path := posixpath.join(folder, file.get("path", "."))):
+                _check(path, allowed)
 
 
 def check_address(address: str, allowed: Sequence[str]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -53,6 +54,16 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
     local_packages.write_metadata(tools.site_packages, project.found.imported)
     shutil.rmtree(work)
+    _mask_origins(tools.site_packages, log)
+
+
+def _mask_origins(site: Path, log: BuildLog) -> None:
+    """Remove secrets from the addresses that installers record: all users of the host may read them."""
+    for file in site.glob("*.dist-info/direct_url.json"):
+        origin = json.loads(file.read_bytes())
+        if (url := log.redact(origin["url"])) != origin["url"]:
+            file.unlink()  # it may be a link into the cache of uv
+            file.write_text(json.dumps(origin | {"url": url}))
 
 
 def _install_requirements(tools: Installers, packages: Packages, work: Path) -> None:

@@ -80,6 +80,23 @@ class Installers:
         self._has_pip = self._site.is_host and not (self._host_uv or is_empty)
         self._make(self._site.python, self.folder, with_pip=self._has_pip)
 
+    def add_seed_packages(self) -> None:
+        """Add what `python -m venv` would, but faster: pip, and before Python 3.12 setuptools.
+
+        Projects that use pip may rely on `pkg_resources` without listing it.
+        """
+        if self._has_pip or not self._site.is_host:
+            return
+        version = self.site_packages.parent.name
+        ensurepip = Path(self._site.python).resolve().parents[1] / "lib" / version / "ensurepip"
+        folder = ensurepip / "_bundled"
+        if ensurepip.is_dir() and not folder.is_dir():
+            folder = Path("/usr/share/python-wheels")  # of Debian and Fedora
+        has_setuptools = allows("<3.12", re.sub(r"[^\d.]", "", version))
+        for name in ("pip", "setuptools") if has_setuptools else ("pip",):
+            for wheel in sorted(folder.glob(f"{name}-*.whl"))[-1:]:
+                shutil.unpack_archive(wheel, self.site_packages, "zip")
+
     def run(
         self,
         command: Sequence[str],
@@ -93,7 +110,7 @@ class Installers:
     @property
     def prefers_uv(self) -> bool:
         """Whether uv, which is faster, installs a list that does not belong to pip."""
-        return bool(self._host_uv) and not self.settings.needs_pip
+        return self._has_recent_uv and not self.settings.needs_pip
 
     @property
     def requires_uv(self) -> bool:
@@ -113,15 +130,19 @@ class Installers:
     def uv_install(self, arguments: Sequence[str], cwd: Path = Path("/")) -> None:
         """Install with `uv pip`, from the indexes of pip."""
         options, variables = self.settings.for_uv_pip()
-        command = [self._host_uv or self.uv, *_UV_INSTALL, "--python", self.python, *options]
+        command = [self.uv, *_UV_INSTALL, "--python", self.python, *options]
         self.run([*command, *arguments], INSTALLING, variables, cwd)
 
     @cached_property
     def uv(self) -> str:
         """The program uv, in a version that reads all projects."""
-        if self._host_uv and self._fits("uv", [self._host_uv, "--version"]):
-            return self._host_uv
-        return str(self._provide("uv") / "bin" / "uv")
+        return self._host_uv if self._has_recent_uv else str(self._provide("uv") / "bin" / "uv")
+
+    @cached_property
+    def _has_recent_uv(self) -> bool:
+        if self._host_uv == str(Path(sys.executable).with_name("uv")):
+            return True  # that of the extra `uv`
+        return bool(self._host_uv) and self._fits("uv", [self._host_uv, "--version"])
 
     @cached_property
     def poetry_python(self) -> str:

@@ -96,7 +96,7 @@ class ProjectInstallation:
             (top / "uv.lock").unlink(missing_ok=True)
             tools.run([tools.uv, "lock", *common], _RESOLVING, variables, top)
         common += ["--frozen", "--no-default-groups", *self._uv_selection()]
-        listing = self._work / "pylock.toml"
+        listing = top / "pylock.flowctl.toml"  # its paths start in its folder
         export = [tools.uv, "export", *common, "--quiet", f"--output-file={listing}"]
         tools.run(export, _READING, variables, top)
         selected = self._select(tomllib.loads(listing.read_text("utf-8")).get("packages", ()))
@@ -204,7 +204,7 @@ class ProjectInstallation:
         """Check the packages, and install those of PyPI if the host replaces that; return what the tool skips."""
         found = self._found
         if found.is_locked:
-            check_locked(selected.values(), self._project.allowed)
+            check_locked(selected.values(), found.top, self._project.allowed)
         self.origins = {name: item["index"] for name, item in selected.items() if "index" in item}
         public = [name for name, index in self.origins.items() if is_pypi(index)]
         mirrored = public if self._tools.settings.replaces_pypi else []
@@ -224,6 +224,8 @@ class ProjectInstallation:
         is_faster = found.tool is Tool.ANY and tools.prefers_uv
         is_uv = is_faster or found.tool is Tool.UV_PIP or tools.requires_uv
         install = tools.uv_install if is_uv else tools.pip_install
+        if lines and found.tool is Tool.PIP:
+            tools.add_seed_packages()
         main = GENERATED if GENERATED in found.lines else found.file
         for has_hash in sorted({line.has_hash for line in lines}, reverse=True):
             for file in found.lines:

@@ -41,7 +41,6 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     if setup.get("packages"):  # in a container, programs find its packages through these variables
         _prepend("PATH", f"{setup['packages']}/bin")
         _prepend("PYTHONPATH", setup["packages"])
-        site.addsitedir(setup["packages"])  # for its .pth files
     provide_flowctl()
     if setup["kind"] == "command":
         from .programs import Command  # its imports take time
@@ -51,6 +50,8 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     relative = [os.path.abspath(folder) for folder in named if not os.path.isabs(folder)]
     sys.path[:0] = [*(setup.get("paths") or []), *relative]
+    if setup.get("packages"):
+        site.addsitedir(setup["packages"])  # for its .pth files
     sys.argv[:] = [setup.get("module") or "processor"]
     from flowctl.portable import (
         sending,  # first: it adds `App` to an installed flowctl that is older

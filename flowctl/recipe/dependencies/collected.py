@@ -143,7 +143,7 @@ class Dependencies:
     def inside(self, folder: str, path: str, name: str = "") -> str | None:
         """Return a path that starts in `folder`; None, with a warning, if it is outside of the project."""
         found = posixpath.normpath(posixpath.join(folder, path))
-        if not found.startswith("/") and found.split("/")[0] != "..":
+        if not is_outside(found):
             return found
         if name:
             self.skipped.add(canonicalize_name(name))
@@ -151,6 +151,11 @@ class Dependencies:
             f"{self.file}: {name or path} is outside of the project and is not installed"
         )
         return None
+
+
+def is_outside(path: str) -> bool:
+    """Return whether a path that starts at the top of a project leaves it."""
+    return posixpath.normpath(path).split("/")[0] in ("", "..")
 
 
 def is_flowctl(requirement: str) -> bool:

@@ -11,6 +11,7 @@ from pathlib import PurePosixPath
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
+from packaging.version import InvalidVersion, Version
 
 from flowctl.errors import NotText
 from flowctl.recipe.dependencies.collected import (
@@ -112,9 +113,16 @@ def add_folder(found: Dependencies, folder: str) -> bool:
         _add_import_path(found, folder, table, setup)
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
-        package = LocalProject(re.sub(r"[^\w.+!]", "_", version), "".join(_entry_points(table)))
+        package = LocalProject(_normal_version(version), "".join(_entry_points(table)))
         found.imported.setdefault(name, package)
     return not is_compiled
+
+
+def _normal_version(text: str) -> str:
+    try:
+        return str(Version(text))
+    except InvalidVersion:
+        return "0"
 
 
 def _settings(table: Table) -> list[object]:

@@ -21,6 +21,7 @@ from flowctl.recipe.dependencies.collected import (
     Tool,
     dig,
     is_flowctl,
+    is_outside,
     normal,
 )
 from flowctl.recipe.syntax.requirements import ARCHIVES, line_problem, local_package, packages
@@ -106,9 +107,9 @@ class RequirementFiles:
     def _option_line(self, line: Line, options: argparse.Namespace, folder: str) -> Line:
         found = self._found
         found.addresses += [*options.index_url, *options.trusted_host]
-        found.addresses += [
-            place for place in options.find_links if _is_remote(place) or place.startswith("/")
-        ]
+        for place in options.find_links:
+            if _is_remote(place) or is_outside(posixpath.join(folder, place)):
+                found.addresses.append(place)
         for place in (*options.requirement, *options.constraint):
             if _is_remote(place):
                 found.addresses.append(place)

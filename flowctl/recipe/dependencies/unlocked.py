@@ -14,12 +14,15 @@ from flowctl.recipe.dependencies.collected import (
     Tool,
     dig,
     is_flowctl,
+    is_outside,
     name_in,
 )
 from flowctl.recipe.syntax.requirements import local_package
 
 _ADDRESS = re.compile(r"[\w+]+://[^\s;]+|^\w+@[\w.-]+:\S+")
 _PUBLISHING = ("publish-url", "check-url")
+_FOLDERS = ("find-links", "url", "index-url", "extra-index-url")
+"""The keys whose value may be a folder of packages."""
 _DIRECT = frozenset({"git", "url", "path", "file", "workspace"})
 """The keys of sources that are no index."""
 
@@ -118,14 +121,16 @@ def _workspace(found: Dependencies, folder: str) -> str:
     return folder
 
 
-def _addresses(value: object) -> Iterator[str]:
-    """Yield the URLs anywhere in a value of TOML, except those of flowctl and those to publish at."""
+def _addresses(value: object, key: str = "") -> Iterator[str]:
+    """Yield the URLs and foreign folders of packages in a value of TOML, except those of flowctl."""
     if isinstance(value, dict):
-        for key, item in value.items():
-            if key not in _PUBLISHING and not is_flowctl(key):
-                yield from _addresses(item)
+        for name, item in value.items():
+            if name not in _PUBLISHING and not is_flowctl(name):
+                yield from _addresses(item, name)
     elif isinstance(value, list):
         for item in value:
-            yield from _addresses(item)
+            yield from _addresses(item, key)
+    elif isinstance(value, str) and key in _FOLDERS and is_outside(value):
+        yield value
     elif isinstance(value, str) and not (is_flowctl(value) or ("@" in value and local_path(value))):
         yield from _ADDRESS.findall(value)

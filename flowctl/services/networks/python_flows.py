@@ -61,12 +61,17 @@ def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
     from flowctl.services.sources.applications import Discovery
 
     project, discovery = (
-        _workspace_around(project_around(Path.cwd())),
+        project_around(Path.cwd()),
         Discovery(usable_cores(), may_choose=True, is_private=is_private),
     )
     inner = str(Path.cwd().relative_to(project))
-    source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
+    source = {
+        "project": str(project),
+        **({} if inner == "." else {"path": inner}),
+        framework: target,
+    }
     values = {"network": framework, "source": source}
+    _upload_workspace(values, project)
     found = recipes.from_values(values, f"--{framework} {target}", project, discovery.find)
     named = replace(found, spec=replace(found.spec, name=discovery.network))
     return recipes.with_findings(named, discovery)

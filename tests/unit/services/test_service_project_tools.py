@@ -27,6 +27,7 @@ from tests.wheels import wheel
 ORIGINS = """
 import importlib.metadata as m, json, sysconfig
 names = [d.name.replace("-", "_") for d in m.distributions(path=[sysconfig.get_path("purelib")])]
+names = set(names) - {"pip", "setuptools"}
 print(json.dumps({name: getattr(__import__(name), "ORIGIN", "local") for name in names}))
 """
 
@@ -105,6 +106,8 @@ def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
     write(project, {"pyproject.toml": pyproject("own", "flowctl-cluster", more=settings)})
     uv_lock(project, indexes)
     apply(control, project)
+    allowed = replace(control.settings, allowed_sources=("project", "pypi:own"))
+    assert build(assignment(control), settings=allowed).python
     assert origins(control) == {"own": "1.0 private"}
 
 
@@ -201,11 +204,12 @@ def test_pip_reads_its_options_and_a_login_from_a_secret(
 ) -> None:
     indexes.add("private", "base", "0.5")
     indexes.add("private", "plugin", "1.0", "Requires-Dist: flowctl-cluster[api]")
+    direct = indexes.add("files", "direct", "1.0").relative_to(indexes.folder)
     write(indexes.folder, {"c.txt": "top==1.0"})
     private = indexes.url.replace("//", f"//{USER}:${{TOKEN}}@") + "/private"
     files = {
         "requirements.txt": f"--pre --extra-index-url {private}\n-c {indexes.url}/c.txt\n-r more/a.txt",
-        "more/a.txt": "plugin\n-e .[all]\nflowctl-cluster==99",
+        "more/a.txt": f"plugin\ndirect @ {indexes.url}/{direct}?token=${{TOKEN}}\n-e .[all]\nflowctl-cluster==99",
         "pyproject.toml": pyproject(more='optional-dependencies = {all = ["top"]}'),
     }
     apply(control, write(project, files))
@@ -214,20 +218,23 @@ def test_pip_reads_its_options_and_a_login_from_a_secret(
     apply(control, project, with_secret(control, "TOKEN"))
     assert origins(control) == {
         "plugin": "1.0 private",
+        "direct": "1.0 files",
         "top": "1.0 public",
         "base": "3.0b1 public",
     }
     assert not [path for path in indexes.requests if "flowctl" in path or "shop" in path]
     assert_no_leak(control)
+    assert run_python(control, "import pip; print(pip.__name__)") == "pip\n"
 
 
-def test_a_variable_cannot_lead_to_a_source_that_is_not_allowed(
+def test_variables_and_folders_must_be_allowed_sources(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
     settings = replace(control.settings, allowed_sources=("project", "pypi:*"))
     other = f"{indexes.url}/private"
     for text, env in (
         ("own", {"PIP_INDEX_URL": other}),
+        ("-f ../../wheels\nown", {}),
         ("--pre ${MORE}\nown", {"MORE": f"-i {other}"}),
     ):
         apply(control, write(project, {"requirements.txt": text}), {"env": env})
