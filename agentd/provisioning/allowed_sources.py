@@ -24,7 +24,7 @@ from flowctl.errors import BuildFailed, Misconfigured
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import full_name
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
-from flowctl.recipe.dependencies.collected import Table, dig, is_outside
+from flowctl.recipe.dependencies.collected import Table, dig
 from flowctl.recipe.syntax.requirements import ARCHIVES, packages, relative_path
 from flowctl.text.formatting import first_of
 
@@ -96,26 +96,34 @@ def check_packages(lines: Iterable[str], addresses: Iterable[str], allowed: Sequ
         check_address(_requirement(line), allowed)
 
 
-def check_locked(entries: Iterable[Table], folder: str, allowed: Sequence[str]) -> None:
+def check_locked(
+    entries: Iterable[Table], folder: Path, checkout: Path, allowed: Sequence[str]
+) -> None:
     """Check entries of a pylock.toml in a folder of a checkout, whose own files are allowed with it.
 
     Raises:
         SourceRefused: a package, its index or the place of one of its files is not allowed.
     """
     for entry in entries if allowed else ():
-        index = entry.get("index", "")
-        files = [dig(entry, "sdist"), *entry.get("wheels", ())]
-        if index or any(files):
-            _check(f"pypi:{entry['name']}", allowed)
-        if "://" in index and not is_pypi(index):
-            _check(index, allowed)
-        server = _PYPI_FILES if is_pypi(index) else urlsplit(index).netloc
-        for file in (*files, dig(entry, "archive"), dig(entry, "vcs")):
-            url = file.get("url", "")
-            if url and not (server and urlsplit(url).netloc == server):
-                _check(url, allowed)
-            if is_outside(path := posixpath.join(folder, file.get("path", "."))):
-                _check(path, allowed)
+        for source in _locked_sources(entry, folder):
+            if not source_addresses.matches(source, f"{checkout}/*"):
+                _check(source, allowed)
+
+
+def _locked_sources(entry: Table, folder: Path) -> Iterator[str]:
+    """Yield what an entry of a pylock.toml takes code from; an index stands for the files of its server."""
+    index = entry.get("index", "")
+    files = [dig(entry, "sdist"), *entry.get("wheels", ())]
+    if index or any(files):
+        yield f"pypi:{entry['name']}"
+    if index and not is_pypi(index):
+        yield index
+    server = _PYPI_FILES if is_pypi(index) else urlsplit(index).netloc
+    for file in (*files, dig(entry, "archive"), dig(entry, "vcs")):
+        if "path" in file:
+            yield str((folder / file["path"]).resolve())
+        if "url" in file and not (server and urlsplit(file["url"]).netloc == server):
+            yield file["url"]
 
 
 def check_address(address: str, allowed: Sequence[str]) -> None:

@@ -32,7 +32,8 @@ _HARMLESS = re.compile(
     r"|disable-pip-version-check|root-user-action|break-system-packages|require-virtualenv|no-.*warn.*"
 )
 """Settings of pip that have no effect on what is installed."""
-_FILES = ("cert", "client-cert", "constraint", "find-links", "index-url", "extra-index-url")
+_FILES = ("cert", "client-cert", "constraint", "find-links")
+"""Settings of pip that name files or folders which containers get."""
 
 
 def is_pypi(index: str) -> bool:

@@ -11,15 +11,6 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from poetry.console.application import main
-from poetry.factory import Factory
-from poetry.installation.executor import Executor
-from poetry.packages.locker import Locker
-from poetry.puzzle.transaction import Transaction
-
-_calculate = Transaction.calculate_operations
-_execute = Executor._do_execute_operation  # noqa: SLF001
-
 
 def describe(package: Any, pool: Any) -> dict[str, Any]:
     """Return the name, version, origin and hashes of a package."""
@@ -40,12 +31,20 @@ def describe(package: Any, pool: Any) -> dict[str, Any]:
 
 def run(job: Path) -> int:
     """Run Poetry with the arguments of this process, and return its exit status."""
+    from poetry.console.application import main  # the interpreter of flowctl may lack Poetry
+    from poetry.factory import Factory
+    from poetry.installation.executor import Executor
+    from poetry.packages.locker import Locker
+    from poetry.puzzle.transaction import Transaction
+
+    calculate_all = Transaction.calculate_operations
+    execute_quietly = Executor._do_execute_operation  # noqa: SLF001
     skipped = json.loads(job.read_text())["skipped"]
     pool = Factory().create_poetry(Path.cwd()).pool
     selected = {}
 
     def calculate(transaction: Any, *arguments: Any, **options: Any) -> list[Any]:
-        operations = _calculate(transaction, *arguments, **options)
+        operations = calculate_all(transaction, *arguments, **options)
         operations = [item for item in operations if item.job_type != "uninstall"]
         for operation in (item for item in operations if not item.skipped):
             selected[operation.package.name] = describe(operation.package, pool)
@@ -55,7 +54,7 @@ def run(job: Path) -> int:
 
     def execute(executor: Any, operation: Any) -> Any:
         try:
-            return _execute(executor, operation)
+            return execute_quietly(executor, operation)
         except Exception as error:
             package = operation.package
             reason = str(error).strip().partition("\n")[0]

@@ -204,7 +204,9 @@ class ProjectInstallation:
         """Check the packages, and install those of PyPI if the host replaces that; return what the tool skips."""
         found = self._found
         if found.is_locked:
-            check_locked(selected.values(), found.top, self._project.allowed)
+            check_locked(
+                selected.values(), self._path(found.top), self._copy, self._project.allowed
+            )
         self.origins = {name: item["index"] for name, item in selected.items() if "index" in item}
         public = [name for name, index in self.origins.items() if is_pypi(index)]
         mirrored = public if self._tools.settings.replaces_pypi else []
