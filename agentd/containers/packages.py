@@ -126,7 +126,7 @@ class _Runner:
 def _take_packages(environment: Path, folder: Path) -> None:
     """Move the packages and programs of a virtual environment into a folder for the Python of the image."""
     for item in next(environment.glob("lib/*/site-packages")).iterdir():
-        item.rename(folder / item.name)
+        shutil.move(item, folder)
     (folder / "bin").mkdir(exist_ok=True)
     path = re.escape(os.fsencode(environment))
     interpreter = re.compile(rb"\A#!(?:/bin/sh\n'''exec' .?)?%b/bin/python.*(?:\n' ''')?" % path)
@@ -134,4 +134,4 @@ def _take_packages(environment: Path, folder: Path) -> None:
         if program.is_file() and not program.is_symlink():
             program.write_bytes(interpreter.sub(b"#!/usr/bin/env python3", program.read_bytes()))
             if not program.name.lower().startswith("activate"):
-                program.rename(folder / "bin" / program.name)
+                shutil.move(program, folder / "bin" / program.name)

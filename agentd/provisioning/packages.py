@@ -62,7 +62,7 @@ class CodePackages:
         code: Code,
         cache: Path,
         log: BuildLog,
-        read_variables: ReadVariables = lambda _is_wanted: {},
+        read_variables: ReadVariables = lambda _is_selected: {},
     ) -> None:
         self._source, self._code, self._cache, self._log = source, code, cache, log
         self._read_variables = read_variables

@@ -19,7 +19,6 @@ from agentd.provisioning.build_variables import BuildVariables
 from agentd.provisioning.index_settings import default_index, is_pypi
 from agentd.provisioning.installers import INSTALLING, Installers
 from agentd.provisioning.sources import inside
-from flowctl import __version__
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import (
     FLOWCTL_NAMES,
@@ -32,6 +31,7 @@ from flowctl.recipe.dependencies.collected import (
     name_in,
 )
 from flowctl.recipe.dependencies.requirement_files import GENERATED, PROJECT_URL
+from flowctl.services.hosts.distribution import find_installed
 
 POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")
 _RESOLVING = "resolving the dependencies"
@@ -256,7 +256,7 @@ class ProjectInstallation:
         if is_uv:
             options += ["--excludes", self._write("excludes.txt", sorted(found.skipped))]
         else:
-            packages |= dict.fromkeys(FLOWCTL_NAMES, LocalProject(__version__, ""))
+            packages |= dict.fromkeys(FLOWCTL_NAMES, LocalProject(_own_version(), ""))
         for name, package in packages.items():
             # The version of some local packages is only known after a build, so any will do.
             requires = [
@@ -296,6 +296,11 @@ class ProjectInstallation:
         change(table)
         if table != self._found.table(file):
             self._path(file).write_text(tomlkit.dumps(table), "utf-8")
+
+
+def _own_version() -> str:
+    installed = find_installed()
+    return installed.version if installed else "0"
 
 
 def _pin(package: Table) -> str:

@@ -50,13 +50,13 @@ class Ignored:
         """Return what is ignored in the top folder of a project."""
         rules = (*_outer_rules(root), *_rules_in(root, ".gitignore"))
         has_repository = any(os.path.lexists(folder / ".git") for folder in (root, *root.parents))
-        return cls(rules, _ask_git(root) if has_repository else None)
+        return cls(rules, _query_git(root) if has_repository else None)
 
     def inside(self, folder: Path) -> Ignored:
         """Return what is ignored in a subfolder."""
         rules = (*self.rules, *_rules_in(folder, ".gitignore"))
         if os.path.lexists(folder / ".git"):  # such as a submodule
-            return Ignored(rules, _ask_git(folder))
+            return Ignored(rules, _query_git(folder))
         # Git lists nothing inside of an ignored folder, which `exclude` may have taken back.
         return Ignored(rules, None if str(folder) in (self.by_git or ()) else self.by_git)
 
@@ -88,7 +88,7 @@ def rules_of(folder: Path, lines: Iterable[str]) -> Iterator[Rule]:
                     yield Rule(prefix, found.regex, not found.include, text.endswith("/"))
 
 
-def _ask_git(folder: Path) -> frozenset[str] | None:
+def _query_git(folder: Path) -> frozenset[str] | None:
     """Return the paths that git ignores; None if it cannot tell, or ignores the whole folder."""
     command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z"]
     command += ["--others", "--ignored", "--exclude-standard", "--directory"]
