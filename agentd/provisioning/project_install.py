@@ -19,6 +19,7 @@ from agentd.provisioning.build_variables import BuildVariables
 from agentd.provisioning.index_settings import default_index, is_pypi
 from agentd.provisioning.installers import INSTALLING, Installers
 from agentd.provisioning.sources import inside
+from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import (
     FLOWCTL_NAMES,
@@ -136,17 +137,19 @@ class ProjectInstallation:
         return [*options, f"--package={name}"] if found.project != found.top else options
 
     def _with_poetry(self) -> None:
-        if not self._found.is_locked:
-            self._edit(pyproject.file_in(self._found.top), self._prepare_poetry)
-            (self._path(self._found.top) / "poetry.lock").unlink(missing_ok=True)
-            self._run_poetry(["lock"], _RESOLVING, ())
+        found = self._found
+        if not found.is_locked:
+            self._edit(pyproject.file_in(found.top), self._prepare_poetry)
+            (self._path(found.top) / "poetry.lock").unlink(missing_ok=True)
         install = ["install", "--no-root", f"--only={','.join(['main', *self._project.groups])}"]
         install += [f"--extras={extra}" for extra in self._project.extras]
-        job = self._run_poetry([*install, "--dry-run"], _READING, sorted(self._found.skipped))
-        selected = self._select(json.loads(Path(f"{job}.out").read_bytes()))
-        skipped = self._begin(selected)
-        if selected.keys() - {*skipped}:
-            self._run_poetry([*install, "--compile"], INSTALLING, skipped)
+        skipped = sorted({*found.skipped, *found.imported})
+        if found.is_locked and (self._project.allowed or self._tools.settings.replaces_pypi):
+            selected = self._run_poetry([*install, "--dry-run"], _READING, skipped)
+            skipped = self._begin(selected)
+            if selected.keys() <= {*skipped}:
+                return
+        self._run_poetry([*install, "--compile"], INSTALLING, skipped)
 
     def _prepare_poetry(self, table: dict[str, Any]) -> None:
         """Remove the skipped packages from a pyproject.toml, and let the index of the host replace PyPI."""
@@ -161,8 +164,10 @@ class ProjectInstallation:
         if (mirror := self._tools.settings.mirror).startswith("http") and not has_primary:
             table["tool"]["poetry"]["source"] = [{"name": "host-index", "url": mirror}, *sources]
 
-    def _run_poetry(self, arguments: Sequence[str], what: str, skipped: Sequence[str]) -> Path:
-        """Run a command of Poetry for the new environment, and return the file of its job."""
+    def _run_poetry(
+        self, arguments: Sequence[str], what: str, skipped: Sequence[str]
+    ) -> dict[str, Table]:
+        """Run a command of Poetry for the new environment, and return the packages that it selects."""
         tools = self._tools
         job = self._work / "poetry.json"
         job.write_text(json.dumps({"skipped": skipped}))
@@ -170,8 +175,14 @@ class ProjectInstallation:
         command = [tools.poetry_python, "-I", str(runner), str(job), *arguments]
         variables = {**tools.settings.connection(), "VIRTUAL_ENV": str(tools.folder)}
         top = self._path(self._found.top)
-        tools.run([*command, "--no-interaction", "--no-ansi"], what, variables, top)
-        return job
+        listing = Path(f"{job}.out")
+        try:
+            tools.run([*command, "--no-interaction", "--no-ansi"], what, variables, top)
+        except BuildFailed:
+            if listing.exists():
+                self.origins = _indexes(self._select(json.loads(listing.read_bytes())))
+            raise
+        return self._select(json.loads(listing.read_bytes()))
 
     def _with_pylock(self) -> None:
         found = self._found
@@ -207,7 +218,7 @@ class ProjectInstallation:
             check_locked(
                 selected.values(), self._path(found.top), self._copy, self._project.allowed
             )
-        self.origins = {name: item["index"] for name, item in selected.items() if "index" in item}
+        self.origins = _indexes(selected)
         public = [name for name, index in self.origins.items() if is_pypi(index)]
         mirrored = public if self._tools.settings.replaces_pypi else []
         pins = [_pin(selected[name]) for name in mirrored]
@@ -296,6 +307,10 @@ class ProjectInstallation:
         change(table)
         if table != self._found.table(file):
             self._path(file).write_text(tomlkit.dumps(table), "utf-8")
+
+
+def _indexes(selected: dict[str, Table]) -> dict[str, str]:
+    return {name: package["index"] for name, package in selected.items() if "index" in package}
 
 
 def _own_version() -> str:

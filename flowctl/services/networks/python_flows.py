@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -21,10 +20,10 @@ from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
 from flowctl.portable.django import loading as django
-from flowctl.recipe.syntax.requirements import relative_path
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.sources.workspaces import upload_workspace
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 
@@ -71,7 +70,7 @@ def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
         framework: target,
     }
     values = {"network": framework, "source": source}
-    _upload_workspace(values, project)
+    upload_workspace(values, project)
     found = recipes.from_values(values, f"--{framework} {target}", project, discovery.find)
     named = replace(found, spec=replace(found.spec, name=discovery.network))
     return recipes.with_findings(named, discovery)
@@ -118,35 +117,13 @@ def recipe(declared: App | type) -> Recipe:
     project = project_of(declared)
     values = recipe_of_app(declared, str(project))
     for processor in values["processors"].values():
-        _upload_workspace(processor, project)
+        upload_workspace(processor, project)
     return recipes.from_values(values, place_of_app(declared), project)
 
 
 def project_of(app: App) -> Path:
     """Return the root of an app's project: the nearest with a mark such as pyproject.toml, else the import root."""
     return project_around(Path(home_of(app)[0]).absolute())
-
-
-def _upload_workspace(processor: dict[str, Any], project: Path) -> None:
-    """Let a processor upload the uv workspace around its project, unless it has paths that start there."""
-    source = processor.get("source", {})
-    has_paths = source.keys() & {"exclude", "dependencies"} or any(
-        map(relative_path, map(str, processor.get("requirements", ())))
-    )
-    is_default = source.get("project") == str(project) and not has_paths
-    if is_default and (top := _workspace_around(project)) != project:
-        source["project"] = str(top)
-        source["path"] = str(project.relative_to(top) / source.get("path", ""))
-
-
-def _workspace_around(project: Path) -> Path:
-    """Return the top of the uv workspace of which a project is a member; else the project."""
-    for top in project.parents if (project / "pyproject.toml").exists() else ():
-        if text := recipes.source_text(str(top / "pyproject.toml")):
-            from flowctl.recipe.dependencies.detect import is_workspace_of  # loads `packaging`
-
-            return top if is_workspace_of(text, str(project.relative_to(top))) else project
-    return project
 
 
 def project_around(root: Path) -> Path:

@@ -268,7 +268,11 @@ def test_poetry_installs_with_and_without_its_lock_file(
     variables = os.environ | login | {"POETRY_HTTP_BASIC_CORP_PASSWORD": PASSWORD}
     subprocess.run([poetry, "lock", "-q"], cwd=project, env=variables, check=True)
     indexes.add("public", "base", "2.5")
+    shutil.rmtree(os.environ["XDG_CACHE_HOME"])
     write(project, {"pyproject.toml": pyproject("orm[pg]>=1", "own", more=settings)})
+    apply(control, project)
+    with pytest.raises(BuildFailed, match=r"`own==1.0`.*\(index: http.*/private\); give the login"):
+        built(control)
     apply(control, project, keys)
     assert origins(control) == expected
     assert_no_leak(control)

@@ -1,0 +1,35 @@
+"""Code in a member of a uv workspace uploads the workspace, which has its lock file and the other members."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from flowctl.errors import FlowError
+from flowctl.recipe.syntax.requirements import relative_path
+from flowctl.text import texts
+
+
+def upload_workspace(processor: dict[str, Any], project: Path) -> None:
+    """Change the source in the keys of a processor to the workspace, unless they have paths that start in `project`."""
+    source = processor.get("source", {})
+    has_paths = source.keys() & {"exclude", "dependencies"} or any(
+        map(relative_path, map(str, processor.get("requirements", ())))
+    )
+    is_default = source.get("project") == str(project) and not has_paths
+    if is_default and (top := _workspace_around(project)) != project:
+        source["project"] = str(top)
+        source["path"] = str(project.relative_to(top) / source.get("path", ""))
+
+
+def _workspace_around(project: Path) -> Path:
+    """Return the top of the workspace of which a project is a member; else the project."""
+    for top in project.parents if (project / "pyproject.toml").exists() else ():
+        with suppress(OSError, FlowError):
+            if (file := top / "pyproject.toml").is_file():
+                from flowctl.recipe.dependencies.detect import is_workspace_of  # loads `packaging`
+
+                is_member = is_workspace_of(texts.read(file), str(project.relative_to(top)))
+                return top if is_member else project
+    return project
