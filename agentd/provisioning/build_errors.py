@@ -16,8 +16,8 @@ _EXCEPTION = re.compile(r"(?:[\w.]*(?:Error|Exception|Exit)|error): .+")
 _PIP_PACKAGE = re.compile(r"Collecting (\S+)|Building wheel for (\S+)")
 _NETWORK = re.compile(r".* connection broken by '.*(Failed to .+?)[\"']*\)': ")
 """A network error that kept pip from finding any version."""
-_NO_LOGIN = re.compile(r"hint: (An index URL .+ \(40[13] \w+\))")
-"""Why uv found no version; its error names only the package."""
+_NO_LOGIN = re.compile(r"(An index URL .+ \(40[13] \w+\)|Authorization error accessing \S+)")
+"""Why uv or Poetry found no version; its error names only the package."""
 _FAILED_PACKAGE = re.compile(r"Failed to (?:download|install|fetch)[\w ]* `([\w.-]+)")
 _NOT_FOUND = re.compile(
     r"Could not find a version|No solution found|not found in|version solving failed", re.IGNORECASE
@@ -41,7 +41,7 @@ def reason_in(output: Sequence[str]) -> str:
     lines = [line.strip() for line in output if line.strip()]
     if any(_NO_ENSUREPIP in line for line in lines):
         return "the venv module of Python lacks ensurepip: install the package python3-venv"
-    for refused in filter(None, map(_NO_LOGIN.match, lines)):
+    for refused in filter(None, map(_NO_LOGIN.search, lines)):
         return f"{_first_reason(lines)}; {refused[1]}"[:MAX_LENGTH]
     return _first_reason(lines)
 
