@@ -22,7 +22,7 @@ from agentd.provisioning.sources import inside
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import (
-    FLOWCTL_NAMES,
+    OWN_NAMES,
     Dependencies,
     Line,
     LocalProject,
@@ -267,7 +267,7 @@ class ProjectInstallation:
         if is_uv:
             options += ["--excludes", self._write("excludes.txt", sorted(found.skipped))]
         else:
-            packages |= dict.fromkeys(FLOWCTL_NAMES, LocalProject(_own_version(), ""))
+            packages |= dict.fromkeys(OWN_NAMES, LocalProject(_own_version(), ""))
         for name, package in packages.items():
             # The version of some local packages is only known after a build, so any will do.
             requires = [

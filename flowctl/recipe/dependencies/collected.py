@@ -18,7 +18,7 @@ from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.naming import nearest
 
 Table = Mapping[str, Any]
-FLOWCTL_NAMES = ("flowctl", "flowctl-cluster")
+OWN_NAMES = ("flowctl", "flowctl-cluster")
 _FLOWCTL = re.compile(
     r"flowctl([-_.]cluster)?(?![\w.-])|\S*#egg=flowctl[-_]cluster"
     r"|\S*/flowctl([-_]cluster)?(-\d[^/]*|\.git|/)?($|[\s@#\[;])",
@@ -96,7 +96,7 @@ class Dependencies:
     """The indexes, repositories and remote files that they name."""
     locked: dict[str, list[str]] = field(default_factory=dict)
     """The versions in the lock file of the packages that may be needed."""
-    skipped: set[str] = field(default_factory=lambda: set(FLOWCTL_NAMES))
+    skipped: set[str] = field(default_factory=lambda: set(OWN_NAMES))
     """Names that are not installed: flowctl, what only it needs, and paths outside of the project."""
     folders: list[str] = field(default_factory=list)
     """The import path of the packages in the project."""

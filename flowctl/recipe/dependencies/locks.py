@@ -13,7 +13,7 @@ from packaging.utils import canonicalize_name
 
 from flowctl.recipe.dependencies import outdated, pyproject
 from flowctl.recipe.dependencies.collected import (
-    FLOWCTL_NAMES,
+    OWN_NAMES,
     Dependencies,
     Table,
     Tool,
@@ -107,12 +107,12 @@ def _uv_member(found: Dependencies, entries: _Entries, folder: str) -> tuple[str
 
 def _add_needed(found: Dependencies, entries: _Entries, roots: Iterable[_Need]) -> list[_Need]:
     """Record and return what `roots` may need on any platform; what only flowctl needs is skipped."""
-    needs = _reachable(entries, roots, without=FLOWCTL_NAMES)
+    needs = _reachable(entries, roots, without=OWN_NAMES)
     for name, _ in needs:
         found.locked[name] = [entry["version"] for entry in entries[name] if "version" in entry]
     of_flowctl = [
         (name, extra)
-        for name in FLOWCTL_NAMES
+        for name in OWN_NAMES
         for package in entries[name]
         for extra in ("", *dig(package, "optional-dependencies"))
     ]
