@@ -8,7 +8,6 @@ on: it sees none of our packages, but those that the host has installed for that
 from __future__ import annotations
 
 import hashlib
-import importlib.util
 import os
 import platform
 import re
@@ -16,6 +15,7 @@ import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -23,7 +23,7 @@ from msgspec.structs import replace
 
 from agentd.containers import images, interpreter
 from agentd.containers.packages import install
-from agentd.execution.variables import secret_value
+from agentd.execution.variables import secret_value, selected_variables
 from agentd.host import lasting_folders, written_copies
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning import projects
@@ -32,14 +32,14 @@ from agentd.provisioning.builds import (
     BuildLog,
     build_lock,
     is_locked,
-    run,
     staging_folder,
     unfinished_builds,
 )
 from agentd.provisioning.git_urls import passwords
+from agentd.provisioning.installation import install_on_host
 from agentd.provisioning.interpreters import Interpreter, find_interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
-from agentd.provisioning.packages import CodePackages, Installation, Packages
+from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
 from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
@@ -55,7 +55,6 @@ from flowctl.recipe.syntax import requirements
 from flowctl.services.control import Control, open_control
 from flowctl.system.files import write_atomically
 
-INSTALL_SECONDS = 1200.0
 _DIGEST = re.compile("[0-9a-f]{24}")
 """The beginning of all names that agents give in the cache, which may be a folder with other content."""
 KEEP_UNUSED = 7 * 24 * 3600.0
@@ -150,7 +149,8 @@ def _environment(
     assignment: Assignment, code: Code, settings: Settings, log: BuildLog, clock: Clock
 ) -> BuiltEnvironment:
     spec, cache = assignment.processor.spec, settings.paths.cache
-    needs = CodePackages(spec.source, code, cache, log)
+    variables = partial(selected_variables, assignment, str(settings.secret_keys))
+    needs = CodePackages(spec.source, code, cache, log, variables)
     if spec.container.image:
         return _build_container(assignment, code, needs, settings, log, clock)
     if spec.interpreter:
@@ -344,7 +344,7 @@ def _venv(
             if not python.exists():
                 shutil.rmtree(folder, ignore_errors=True)
                 with staging_folder(folder) as work:
-                    _install(work, base.path, packages, log, env)
+                    install_on_host(work, base.path, packages, log, clock, env)
                     _move(work, folder)
     _add_child_hook(folder)
     os.utime(folder)
@@ -358,33 +358,6 @@ def _add_child_hook(venv: Path) -> None:
             hook.write_text(_CHILD_HOOK)
 
 
-def _install(
-    work: Path, base: str, packages: Packages, log: BuildLog, env: Mapping[str, str]
-) -> None:
-    if uv := _find_uv():
-        make = [uv, "venv", "--allow-existing", "--no-project", "--no-python-downloads"]
-        make += ["--python", base]
-    else:
-        make = [base, "-I", "-m", "venv", *([] if packages.installations else ["--without-pip"])]
-    run([*make, str(work)], "making the environment", log=log, timeout=INSTALL_SECONDS)
-    for step in packages.installations:
-        command = [*_installer(uv, str(work / "bin" / "python"), step), *step.prepare(work)]
-        run(command, "installing the requirements", log=log, timeout=INSTALL_SECONDS, env=env)
-    for site in work.glob("lib/python3*/site-packages"):
-        packages.write_metadata(site)
-
-
-def _installer(uv: str, python: str, step: Installation) -> list[str]:
-    if not uv:
-        return [python, "-I", "-m", "pip", "install", "--no-input", "--progress-bar=off"]
-    command = [uv, "pip", "install", "--compile-bytecode", "--no-progress", "--python", python]
-    # From its cache it would take the wheel of a local package as it was before an edit.
-    for local in step.local_packages():
-        name = local.before.partition("@")[0].partition("[")[0].strip()
-        command.append(f"--refresh-package={name}" if name else "--refresh")
-    return list(dict.fromkeys(command))
-
-
 def _move(work: Path, folder: Path) -> None:
     """Rewrite the paths in the scripts of an environment for its final folder."""
     old, new = str(work).encode(), str(folder).encode()
@@ -394,14 +367,6 @@ def _move(work: Path, folder: Path) -> None:
         text = script.read_bytes()
         if old in text and b"\0" not in text:
             script.write_bytes(text.replace(old, new))
-
-
-def _find_uv() -> str:
-    if importlib.util.find_spec("uv") is not None:
-        beside = Path(sys.executable).with_name("uv")
-        if beside.exists():
-            return str(beside)
-    return shutil.which("uv") or ""
 
 
 def _is_clean() -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import faulthandler
 import os
 import signal
+import site
 import socket
 import sys
 import time
@@ -46,6 +47,8 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     relative = [os.path.abspath(folder) for folder in named if not os.path.isabs(folder)]
     sys.path[:0] = [*(setup.get("paths") or []), *relative]
+    if setup.get("packages"):
+        site.addsitedir(setup["packages"])  # for its .pth files
     sys.argv[:] = [setup.get("module") or "processor"]
     from flowctl.portable import (
         sending,  # first: it adds `App` to an installed flowctl that is older

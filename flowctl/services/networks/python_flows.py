@@ -25,6 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.sources.workspaces import upload_workspace
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 
@@ -70,8 +71,13 @@ def _application(
     project = project_around(Path.cwd())
     discovery = Discovery(usable_cores(), hosts_of=hosts_of, is_private=is_private)
     inner = str(Path.cwd().relative_to(project))
-    source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
+    source = {
+        "project": str(project),
+        **({} if inner == "." else {"path": inner}),
+        framework: target,
+    }
     values = {"network": framework, "source": source}
+    upload_workspace(values, project)
     found = recipes.from_values(
         _with_both(values), f"--{framework} {target}", project, discovery.find
     )
@@ -119,6 +125,8 @@ def recipe(declared: App | type) -> Recipe:
         _import_module(name)
     project = project_of(declared)
     values = recipe_of_app(declared, str(project))
+    for processor in values["processors"].values():
+        upload_workspace(processor, project)
     return recipes.from_values(values, place_of_app(declared), project)
 
 
