@@ -15,14 +15,17 @@ from flowctl.config.settings import load
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
+from flowctl.model.calls.commits import Yielded
 from flowctl.model.calls.joining import FIELD_KEY, Arrival, Slot
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, QueueLimits, Source, SourceKind
-from flowctl.model.states import CallStatus
+from flowctl.model.states import CallStatus, Desired
 from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log, deletions
 from flowctl.services.calls import calls, cancellations
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import affected, networks, renamed_queues, renaming, sockets, undo
 from flowctl.services.queues import queues
@@ -192,12 +195,11 @@ def test_only_a_socket_that_returns_continues_its_due_times(control: Control, sh
     assert scheduling.waiting_fires() == []
 
 
-def test_a_socket_is_renamed_to_one_that_left_the_same_due_time(
-    control: Control, shop: str
-) -> None:
+def test_a_renamed_socket_inherits_no_due_times(control: Control, shop: str) -> None:
     scheduling, now = control.store.scheduling, control.clock.now()
     for socket in ("tasks.pay", "bank.pay"):
         scheduling.backfill(f"{shop}.{socket}", [now])
+    scheduling.backfill(f"{shop}.bank.pay", [now - timedelta(days=1)])
     renaming.rename_processor(control, f"{shop}/tasks", "bank")
     assert [fire.socket for fire in scheduling.waiting_fires()] == [f"{shop}.bank.pay"]
 
@@ -284,8 +286,9 @@ def test_a_new_network_has_no_latest_value_of_a_deleted_one(control: Control, sh
     assert control.store.dump()["slot"] == []
 
 
+@pytest.mark.parametrize("cancel", [cancellations.request, cancellations.request_run])
 def test_a_value_that_was_cancelled_at_a_removed_socket_does_not_return(
-    control: Control, shop: str
+    control: Control, shop: str, cancel
 ) -> None:
     value = CallId(new_id())
     slot = Slot(
@@ -304,9 +307,67 @@ def test_a_value_that_was_cancelled_at_a_removed_socket_does_not_return(
     )
     networks.delete(control, shop, force=True)
     removal = change_log.history(control, limit=1)[0]
-    cancellations.cancel(control, value)
+    cancel(control, value)
     undo.undo(control, removal.id)
     assert (calls.find(control, value).status, control.store.dump()["slot"]) == ("cancelled", [])
+
+
+def test_a_message_in_the_trash_does_not_keep_a_former_name_in_use(
+    control: Control, shop: str
+) -> None:
+    send(control, f"{shop}/tasks.pay", delay=3600)
+    queues.purge(control, f"{shop}.tasks.pay")
+    renaming.rename_network(control, shop, f"{shop}x")
+    apply(control.store, together(shop))
+    assert waiting(control, f"{shop}.tasks.pay") == []
+
+
+def test_the_purge_of_a_new_network_keeps_the_tags_of_the_former_one(
+    control: Control, shop: str
+) -> None:
+    record(control, "run", f"{shop}/tasks.pay")
+    control.store.tags.add(
+        [("run", "order", "7", "", shop, "tasks.pay", "run")], control.clock.now()
+    )
+    renaming.rename_network(control, shop, f"{shop}x")
+    apply(control.store, together(shop))
+    control.store.flows.delete_network(shop, purge=True)
+    assert [tag.value for tag, _ in control.store.tags.receivers("run")] == ["7"]
+
+
+@pytest.mark.parametrize("delay", [0.0, 3600.0])
+def test_the_undo_of_a_purge_keeps_a_later_send_of_the_key(
+    control: Control, shop: str, delay: float
+) -> None:
+    socket = sockets.find(control, f"{shop}/tasks.pay")
+    send(control, f"{shop}/tasks.pay", delay=delay)
+    queues.purge(control, socket.queue)
+    calls.send(control, socket, [Payload(body=b"2")], SendOptions(key="k", delay=3600))
+    undo.undo(control)
+    assert [message.body for message in queues.peek(control, socket.queue)] == [b"2"]
+
+
+def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:
+    processors.request(control, f"{shop}/tasks", Desired.PAUSED)
+    (warning,) = affected.rule_warnings(control, diff(together(shop), apart(shop)))
+    assert (
+        warning == "tasks is paused, but bank is not: the waiting calls of tasks.pay will run there"
+    )
+
+
+def test_a_gather_is_not_renamed_while_its_stream_may_continue(control: Control, shop: str) -> None:
+    apply(control.store, together(shop, gather="tasks.take"))
+    record(control, "stream", f"{shop}/tasks.take", status=CallStatus.FAILED)
+    control.store.traffic.streams.commit(
+        [Yielded(CallId("stream"), 0, [Value(b"1")], ())], (), lambda: None
+    )
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    spec = control.store.flows.spec(shop)
+    renamed = structs.replace(spec, plugs=(structs.replace(spec.plugs[0], name=""),))
+    with pytest.raises(Refused, match="call stream has yielded only a part"):
+        apply(control.store, renamed)
+    cancellations.request_run(control, "stream")
+    apply(control.store, renamed)
 
 
 def test_functions_send_to_former_names(control: Control, shop: str) -> None:

@@ -10,7 +10,7 @@ from flowctl.errors import BrokerUnavailable, Conflict, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue, socket_queue
-from flowctl.model.states import CallStatus
+from flowctl.model.states import CallStatus, Desired
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
@@ -28,8 +28,23 @@ def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each changed rule that cannot carry its waiting work over."""
     yield from _join_warnings(control, changes)
+    yield from _pause_warnings(control, changes)
     with suppress(BrokerUnavailable):
         yield from _priority_warnings(control, changes)
+
+
+def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each socket that moves out of a processor that is paused or stopped."""
+    if not (moved := moves(changes)):
+        return
+    states = {
+        item.name: item.requested_status for item in control.store.flows.processors(changes.network)
+    }
+    for old, new in moved.items():
+        source, target = old.partition(".")[0], new.partition(".")[0]
+        is_halted = states.get(source) in (Desired.PAUSED, Desired.STOPPED)
+        if is_halted and states.get(target, Desired.RUNNING) is Desired.RUNNING:
+            yield f"{source} is {states[source]}, but {target} is not: the waiting calls of {old} will run there"
 
 
 def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:

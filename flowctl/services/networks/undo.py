@@ -66,9 +66,10 @@ def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
         return take_back(control, [change_log.find(control, number)], force=force)
     found = due(control)
     if found.over:
+        commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(found.entries))
         raise Refused(
             f"your latest change, {found.over.id} ({found.over.action}), cannot be undone",
-            remedy=f"flowctl undo {found.entries[0].id} undoes the one before: {found.what}",
+            remedy=f"{commands} undoes the one before: {found.what}",
         )
     return take_back(control, found.entries, force=force)
 
@@ -76,12 +77,16 @@ def undo(control: Control, number: int = 0, *, force: bool = False) -> list[Entr
 def take_back(control: Control, chosen: Sequence[Entry], *, force: bool = False) -> list[Entry]:
     """Undo these changes; raises as `undo` does."""
     control.refuse_readonly()
-    # Messages last: their queues may belong to a network that has to be restored first.
-    ordered = sorted(chosen, key=lambda entry: (entry.shift is not None, -entry.id))
+    ordered = _in_order(chosen)
     for entry in ordered:
         _refuse_undo(entry)
         _reverse(control, entry, again=False, force=force)
     return ordered
+
+
+def _in_order(entries: Sequence[Entry]) -> list[Entry]:
+    """Return changes in the order of their undo; messages are last, as their queues may have to return first."""
+    return sorted(entries, key=lambda entry: (entry.shift is not None, -entry.id))
 
 
 def redo(control: Control, number: int = 0, *, force: bool = False) -> list[Entry]:

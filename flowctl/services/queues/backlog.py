@@ -118,8 +118,7 @@ def move(
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
     # First, so that no worker receives a message whose call counts as ended.
-    pages = [peek(control, source, limit=limit)] if limit else browse(control, source)
-    returning = ids or [message.id for page in pages for message in page]
+    returning = ids or _returning_ids(control, source, limit)
     control.store.traffic.retries.restore(returning)
     try:
         return _move(control, source, target, ids, limit)
@@ -138,6 +137,20 @@ def move_delayed(control: Control, source: str, target: str) -> int:
     if _is_requested(control):
         return 0
     return DelayedMessages(control).move(source, target, None, 0)
+
+
+def _returning_ids(control: Control, source: str, limit: int) -> list[str]:
+    """Return the IDs of the first messages of a queue, or of all; delete those whose key was sent again since."""
+    ids: list[str] = []
+    replaced: list[str] = []
+    for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
+        keyed = {message.id: message.sent_at for message in page if message.keyed}
+        later = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
+        ids += [message.id for message in page if message.id not in later]
+        replaced += later
+    if replaced:
+        delete(control, source, replaced)
+    return ids
 
 
 def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
@@ -18,6 +18,7 @@ from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.calls.run_progress import missing_calls
 from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
 from flowctl.services.records import call_selectors
 from flowctl.text.formatting import first_of, plural
 
@@ -139,7 +140,7 @@ def _tagged(
     traffic = control.store.traffic
     values = [call.id for call in found if call.status is CallStatus.JOINED]
     joined = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
-    gathering = tagged_calls.gathering_calls(found, _generators(control, found))
+    gathering = _gathering_calls(control, found)
     by_term = []
     for term, with_key in keyed.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
@@ -152,11 +153,14 @@ def _tagged(
     return frozenset(set.intersection(*by_term))
 
 
-def _generators(control: Control, found: Sequence[Call]) -> dict[str, str]:
-    """Return the sockets whose values are gathered in the networks of some calls, by the name of the plug."""
-    networks = sorted({call.network for call in found})
+def _gathering_calls(control: Control, found: Sequence[Call]) -> dict[str, str]:
+    """Return the `tagged_calls.gathering_calls`, also among calls that are recorded under former names."""
+    names = renamed_queues.present_sockets(control, found)
+    networks = sorted({network for network, _ in names.values()})
     plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
-    return {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
+    generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
+    present = [structs.replace(call, socket=names[call.id][1]) for call in found]
+    return tagged_calls.gathering_calls(present, generators)
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:

@@ -45,7 +45,7 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
-from flowctl.state.networks.removal import reopen_left_value
+from flowctl.state.networks.removal import reopen_left_values
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
 
@@ -64,7 +64,7 @@ class Cancels(Repository):
         """
         bump_revision(self.database)
         now = self.database.clock.now()
-        reopen_left_value(self.database, call_id)
+        reopen_left_values(self.database, [call_id])
         # A purged message may be restored.
         may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
         rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
@@ -181,6 +181,7 @@ class Cancels(Repository):
         mine = CallRow.run_id == run_id
         ids = CallRow.select(CallRow.id).where(mine)
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
+        reopen_left_values(self.database, ids)
         values = self._let_go(ids)
         self._drop([run_id], now)
         self._close([mine])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import Any
@@ -55,6 +55,17 @@ class RetriedCalls(Repository):
             for some in chunks(ids)
         )
         return {id_ for rows in found for (id_,) in rows}
+
+    @reading
+    def find_sent_again(self, sent_at: Mapping[CallId, datetime | None]) -> set[str]:
+        """Return the calls whose records belong to a later send with the same key than the one at these times."""
+        fields = [CallRow.id, CallRow.sent_at]
+        return {
+            id_
+            for some in chunks(list(sent_at))
+            for id_, latest in select(self.database, fields, CallRow.id.in_(some))
+            if latest and (own := sent_at[id_]) and latest > own
+        }
 
     @writing
     def give_up(self, ids: Sequence[str]) -> None:

@@ -14,10 +14,9 @@ from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
-from flowctl.state.db.traffic_tables import CallRow, FireRow, SlotRow, StreamValueRow
+from flowctl.state.db.traffic_tables import CallRow, DroppedRow, FireRow, SlotRow, StreamValueRow
 from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.apply_changes import carry_out
-from flowctl.state.networks.network_deletion import forget_used_values
 from flowctl.text.formatting import plural
 
 
@@ -56,7 +55,7 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
         _protect_joins(database, changes)
         name_changes.record_key_scopes(database, changes.network)
     if changes.of("network", "add") and not is_restored:
-        forget_used_values(database, changes.network)
+        name_changes.forget_former_values(database, f"{changes.network}.")
 
 
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
@@ -86,7 +85,7 @@ def _record_others(database: Database, changes: Changes, moved: dict[str, str]) 
     network = changes.network
     for old, new in renames(changes, flow_queries.spec(database, network)).items():
         if old not in moved:
-            name_changes.rename(database, f"{network}.{old}", f"{network}.{new}")
+            name_changes.rename(database, f"{network}.{old}", f"{network}.{new}", merges=True)
 
 
 def _move(database: Database, network: str, old: str, new: str) -> None:
@@ -131,11 +130,14 @@ def _protect_joins(database: Database, changes: Changes) -> None:
 def _protect_streams(database: Database, changes: Changes) -> None:
     """Refuse to rename a gather while a stream may continue: its later values would go into a second list."""
     for plug in renamed_gathers(changes):
+        is_own = name_changes.calls_under_all_names(database, changes.network, "", plug.gather)
+        if is_own is None:
+            is_own = (CallRow.network == changes.network) & (CallRow.socket == plug.gather)
         unfinished = select(
             database,
             [CallRow.id],
-            CallRow.network == changes.network,
-            CallRow.socket == plug.gather,
+            is_own,
+            CallRow.run_id.not_in(DroppedRow.select(DroppedRow.id)),
             CallRow.status.in_([*ACTIVE, CallStatus.FAILED]),
             CallRow.id.in_(StreamValueRow.select(StreamValueRow.call_id)),
             limit=1,
@@ -144,5 +146,5 @@ def _protect_streams(database: Database, changes: Changes) -> None:
             name, call_id = plug_name(plug), unfinished[0][0]
             raise Refused(
                 f"the plug {name} would get another name, while call {call_id} has yielded only a part of its values",
-                remedy=f'give the plug the `name` "{name}", or wait for that call, or retry or cancel it',
+                remedy=f'give the plug the `name` "{name}", let that call finish, or end its run: flowctl cancel --run {call_id}',
             )

@@ -19,7 +19,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import HELD, lock_places
-from flowctl.state.db.rows import delete, insert, load, record, select, update
+from flowctl.state.db.rows import count, delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
@@ -33,7 +33,7 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
-from flowctl.state.networks.removal import reopen_waits
+from flowctl.state.networks.removal import forget_used_values, reopen_waits
 
 _RENAMING = "renaming"
 """The action of the events from which schedulers of 0.5.0 learn of new names."""
@@ -61,19 +61,31 @@ def socket_names(database: Database, network: str) -> SocketNames:
     return SocketNames(present, others)
 
 
-def rename(database: Database, old: str, new: str) -> None:
-    """Record the new name of a queue, or of all that begin with a name and a dot; waiting work follows."""
+def rename(database: Database, old: str, new: str, *, merges: bool = False) -> None:
+    """Record the new name of a queue, or of all that begin with a name and a dot; waiting work follows.
+
+    Unless it `merges` into a queue that exists, it inherits only the messages of a removed object of that name.
+    """
     network = new.partition(".")[0]
     former_network = old.partition(".")[0]
     if network != former_network:
         for table in (NameChangeRow, SocketIdentityRow):
             update(database, table, [table.network == former_network], network=network)
     _write(database, network, old, new, keeps_keys=True)
+    if not merges:
+        forget_former_values(database, new)
+        delete(database, FireRow, _covered(FireRow.socket, new))
+        rename_in(database, FireRow.socket, old, new)
     _rename_waiting(database, old, new, is_network=network != former_network)
     if old.endswith("."):
         record(database, "queue", old, _RENAMING, new, network)
     else:
         record(database, "plug", old.partition(".")[2], _RENAMING, new.partition(".")[2], network)
+
+
+def forget_former_values(database: Database, name: str) -> None:
+    """Delete the used values that the joins of a removed network or socket have left under a name."""
+    forget_used_values(database, _covered(SlotRow.socket, name))
 
 
 def take(database: Database, name: str) -> str:
@@ -118,12 +130,26 @@ def _refuse_in_use(database: Database, name: str, present: str) -> None:
             f"{renamed}, whose call {running[0][0]} still runs under it",
             remedy=f"flowctl wait call {running[0][0]}, or choose another name",
         )
-    for table in (TimerRow, OutboxRow):
-        if select(database, [table.queue], _covered(table.queue, name), limit=1):
-            raise Refused(
-                f"{renamed}, and the scheduler has not yet moved all messages to the new one",
-                remedy="try again in a moment, or choose another name",
-            )
+    if _has_messages_to_move(database, name):
+        raise Refused(
+            f"{renamed}, and the scheduler has not yet moved all messages to the new one",
+            remedy="try again in a moment, or choose another name",
+        )
+
+
+def _has_messages_to_move(database: Database, name: str) -> bool:
+    """Return whether the database has messages for a former name; those in the trash or of removed objects stay."""
+    queues = {
+        queue
+        for table in (TimerRow, OutboxRow)
+        for (queue,) in database.rows(
+            table.select(table.queue).where(_covered(table.queue, name)).distinct()
+        )
+    }
+    present = {history(database).present(queue).removesuffix(DEAD) for queue in queues}
+    return any(
+        count(database, table, table.queue.in_(sorted(present))) for table in (SocketRow, PlugRow)
+    )
 
 
 def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: bool) -> None:
@@ -132,7 +158,7 @@ def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: 
 
 
 def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool) -> None:
-    """Rename the sockets of waiting values, of held calls, of fired due times and of the trash.
+    """Rename the sockets of waiting values, of held calls and of the trash.
 
     What waits at a removed socket keeps its name, like the queue with its other messages.
     """
@@ -141,8 +167,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         present = SocketRow.select(SocketRow.queue)
         return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
 
-    _delete_common_due_times(database, old, new)
-    for table in (SlotRow, GatheringRow, FiringRow, FireRow):
+    for table in (SlotRow, GatheringRow, FiringRow):
         rename_in(database, table.socket, old, new, *is_of_present(table.socket))
     lock_places(database, [(HELD, old.partition(".")[0])])
     has_socket = is_of_present(HeldCallRow.socket)
@@ -157,14 +182,6 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         reopen_waits(database, socket)
     if is_network:
         rename_in(database, TrashRow.origin, old, new)
-
-
-def _delete_common_due_times(database: Database, old: str, new: str) -> None:
-    """Delete the due times that a removed socket has left under a new name, if the renamed one has them too."""
-    own = FireRow.alias("own")
-    is_same = _renamed(own.socket, old, new) == FireRow.socket, own.due_at == FireRow.due_at
-    common = own.select(SQL("1")).where(_covered(own.socket, old), *is_same)
-    delete(database, FireRow, _covered(FireRow.socket, new), fn.EXISTS(common))
 
 
 def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:

@@ -7,7 +7,6 @@ from typing import Any
 from peewee import SQL, fn
 
 from flowctl.model.calls.messages import PURGED
-from flowctl.model.states import CallStatus
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, select
 from flowctl.state.db.tables import (
@@ -28,11 +27,13 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     FiringRow,
     GatheringRow,
+    HeldCallRow,
     ResultRow,
     RunTagRow,
     SlotRow,
     StreamValueRow,
     TaskEntryRow,
+    TimerRow,
 )
 from flowctl.state.networks import name_changes
 from flowctl.state.networks.removal import IS_LEFT, end_waits
@@ -73,8 +74,10 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
     delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
     delete(database, TaskEntryRow, TaskEntryRow.network == network)
-    delete(database, RunTagRow, RunTagRow.network == network)
-    events = delete(database, EventRow, _own_events(database, network))
+    delete(
+        database, RunTagRow, _is_of_network(database, RunTagRow, network), ~_has_stored_message()
+    )
+    events = delete(database, EventRow, _is_of_network(database, EventRow, network))
     # The calls of purged messages end now, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
@@ -82,27 +85,20 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     return {"call": gone, "result": results, "event": events}
 
 
-def _own_events(database: Database, network: str) -> Any:
-    """Return the condition for the events under the name of a network, since it has that name."""
+def _is_of_network(database: Database, table: Any, network: str) -> Any:
+    """Return the condition for the events or tags under the name of a network, since it has that name."""
     spans = name_changes.history(database).spans(f"{network}.")
-    since = next(
-        (span.since for span in spans if span.name == f"{network}." and not span.until), None
-    )
-    is_named = EventRow.network == network
-    return is_named & (EventRow.at >= since) if since else is_named
+    present = (span for span in spans if span.name == f"{network}." and not span.until)
+    since = next((span.since for span in present), None)
+    is_named = table.network == network
+    return is_named & (table.at >= since) if since else is_named
 
 
-def forget_used_values(database: Database, network: str) -> None:
-    """Delete what the `latest` joins of a deleted network have kept, before a new one takes its name."""
-    is_waiting = CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
-    has_waiting_call = fn.EXISTS(CallRow.select(SQL("1")).where(*is_waiting))
-    delete(
-        database,
-        SlotRow,
-        _inside(SlotRow.socket, network),
-        SQL(f"NOT {IS_LEFT}"),
-        ~has_waiting_call,
-    )
+def _has_stored_message() -> Any:
+    """Return the condition that the run of a tag has a delayed or held message, which `undo` can return."""
+    timers = TimerRow.select(SQL("1")).where(TimerRow.run_id == RunTagRow.run_id)
+    held = HeldCallRow.select(SQL("1")).where(HeldCallRow.run_id == RunTagRow.run_id)
+    return fn.EXISTS(timers) | fn.EXISTS(held)
 
 
 def _inside(column: Any, network: str) -> Any:

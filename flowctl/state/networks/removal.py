@@ -58,10 +58,18 @@ def reopen_waits(database: Database, socket: str) -> None:
         record_reopened(database, where, CallStatus.WAITING)
 
 
-def reopen_left_value(database: Database, call_id: str) -> None:
-    """Let a call wait again if its value is in the join of a removed socket, so that it can be cancelled for good."""
-    if select(database, [SlotRow.seq], SlotRow.call_id == call_id, SQL(IS_LEFT)):
-        record_reopened(database, [CallRow.id == call_id], CallStatus.WAITING)
+def reopen_left_values(database: Database, ids: Any) -> None:
+    """Let calls wait again whose values are in joins of removed sockets, so that they can be cancelled for good."""
+    left = select(database, [SlotRow.call_id], SlotRow.call_id.in_(ids), SQL(IS_LEFT))
+    for some in chunks([call_id for (call_id,) in left]):
+        record_reopened(database, [CallRow.id.in_(some)], CallStatus.WAITING)
+
+
+def forget_used_values(database: Database, is_chosen: Any) -> None:
+    """Delete what `latest` joins of removed sockets have kept, before other sockets take their names."""
+    is_waiting = CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
+    has_waiting_call = fn.EXISTS(CallRow.select(SQL("1")).where(*is_waiting))
+    delete(database, SlotRow, is_chosen, SQL(f"NOT {IS_LEFT}"), ~has_waiting_call)
 
 
 def _approval_ids(socket: str) -> Any:
