@@ -29,11 +29,16 @@ def total(amount):
 """
 APPLY = """
 from flowctl import Flow
+from flowctl.model.networks.flow import Argument, Task
 import shop
 
 with Flow() as flow:
     flow.apply(shop.app)
     flow.apply(celery="project")
+    # As a worker reports it; until then, a send with keywords reads the parameters from the source.
+    amount = Argument(name="amount", position=0, kind="POSITIONAL_OR_KEYWORD")
+    task = Task(name="total", processor="tasks", module="shop", arguments=(amount,))
+    flow._session.control.store.flows.save_tasks("shop", "tasks", [task])
 """
 SENDS = {
     "flow": "from flowctl import Flow; Flow('shop').open().tasks.total.send(amount=1)",
