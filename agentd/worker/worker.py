@@ -228,14 +228,15 @@ class Worker:
     # Assignment
 
     def _assign(self, assignment: Assignment | None) -> None:
-        self._assignment = assignment
+        before, self._assignment = self._assignment, assignment
         if assignment is None:
             log.info("the deployment was deleted")
             self.shutdown.begin()
             return
         self._triage.assign(assignment)
-        if self._admission.assign(assignment):
-            self._give_back()  # there may be more calls than the new limits let start soon
+        # There may be more calls than new limits let start soon, or some for a socket that is no longer the same.
+        if self._admission.assign(assignment) or (before and _has_lost_socket(before, assignment)):
+            self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
         self._stable.set_batches(sockets=assignment.sockets)
@@ -595,3 +596,11 @@ class Worker:
         self._consumer.close()
         self._reporter.end(self._clock.monotonic())
         self._wakeup.close()
+
+
+def _has_lost_socket(before: Assignment, after: Assignment) -> bool:
+    """Return whether a socket was removed or renamed, or calls another function or calls it in another form."""
+    present = {(own.name, own.spec.task, bool(own.spec.batch)) for own in after.sockets}
+    return any(
+        (own.name, own.spec.task, bool(own.spec.batch)) not in present for own in before.sockets
+    )

@@ -145,3 +145,31 @@ def test_a_cancelled_call_ends_while_its_batch_continues(flow: Flow, tmp_path: P
     until(lambda: cancelled.status == "cancelled", "the call is cancelled")
     (tmp_path / "go").touch()
     assert other.result(60) == 2
+
+
+MOVED = """network: moved
+processors:
+  one: {source: &code {code: "def mail(to): return [[name] for name in to]\\ndef note(x): pass"}, sockets: {%s}}
+  two: {source: *code, sockets: {%s}}
+"""
+
+
+@pytest.mark.parametrize("operation", ["rename", "move"])
+def test_a_waiting_batch_follows_its_socket_as_a_list(cluster: Cluster, operation: str) -> None:
+    def apply(one: str, two: str) -> None:
+        cluster.flowctl("apply", "-", "-y", "--wait", stdin=MOVED % (one, two))
+
+    batch = "mail: {batch: {size: 2, wait: 1m}}"
+    apply(f"{batch}, first: note", "second: note")
+    with Flow("moved", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+        waiting = flow.one.mail.send("ann")
+        with cluster.control() as control:
+            queue = "moved.one.mail"
+            until(lambda: control.broker.depth([queue])[queue].unacked, "the worker has the call")
+        if operation == "rename":
+            cluster.flowctl("rename", "processor", "moved/one", "other")
+        else:
+            apply("first: note", f"{batch}, second: note")
+        later = flow.one.mail.send("bob")
+        assert (waiting.result(50), later.result(50)) == (["ann"], ["bob"])
+    cluster.flowctl("delete", "network", "moved", "--purge", "-y")

@@ -347,6 +347,17 @@ def test_the_undo_of_a_purge_keeps_a_later_send_of_the_key(
     assert [message.body for message in queues.peek(control, socket.queue)] == [b"2"]
 
 
+def test_a_key_that_was_purged_twice_returns(control: Control, shop: str) -> None:
+    queue = f"{shop}.tasks.pay"
+    sent = send(control, f"{shop}/tasks.pay")
+    queues.purge(control, queue)
+    (first,) = undo.due(control).entries
+    send(control, f"{shop}/tasks.pay")
+    queues.purge(control, queue)
+    undo.undo(control, first.id)
+    assert waiting(control, queue) == [sent]
+
+
 def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:
     processors.request(control, f"{shop}/tasks", Desired.PAUSED)
     (warning,) = affected.rule_warnings(control, diff(together(shop), apart(shop)))

@@ -234,7 +234,7 @@ def test_its_agents_respond_to_new_requests(store: Store, old: PreviousStore) ->
     store.requests.add(request, after(0))
     store.requests.renew("r", after(HOUR))
     (found,) = old("store.requests.open(FOR_AGENTS, after(90))")
-    assert json.decode(found["body"]) == {"code_of": "shop"}
+    assert json.decode(found["body"]) == {"code_of": "shop", "with_copies": False}
     old("store.requests.respond('r', ['1', '2', '1'])")
     assert store.requests.take("r") == ["1", "2", "1"]
 

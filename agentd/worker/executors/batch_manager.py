@@ -93,13 +93,10 @@ class BatchManager(ExecutorManager):
 
     def take(self, call: ActiveCall) -> bool:
         """Add a call to its batch, or give it to an executor after the batches that are due."""
-        if not self._functions:
+        if not self._open:
             return ExecutorManager.take(self, call)  # `super` takes as long as three calls
-        is_free, socket = self._start_due(call.route.rank), call.route.socket
-        if socket.name not in self._open and socket.spec.task in self._functions:
-            # It was received before its socket was renamed or removed, and the function takes only lists.
-            self._open[socket.name] = OpenBatch(socket.spec.batch or _ALONE)
-        if (batch := self._open.get(socket.name)) is None:
+        is_free = self._start_due(call.route.rank)
+        if (batch := self._open.get(call.route.socket.name)) is None:
             self._has_refused = not (is_free and super().take(call))
             return not self._has_refused
         self._has_taken, self._has_refused = True, False

@@ -413,6 +413,8 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     check(control, planned)
     if planned.changes.new and action != "restore":  # a version continues its deleted network
         former_rights.end(control, planned.changes.network)
+    if planned.changes.of("socket", "add") and renamed_queues.are_recent(control):
+        renamed_queues.follow_soon(control)  # first: a new socket may take a former name
 
     def act() -> Network:
         upload(control, planned)

@@ -58,12 +58,17 @@ class RetriedCalls(Repository):
 
     @reading
     def find_sent_again(self, sent_at: Mapping[CallId, datetime | None]) -> set[str]:
-        """Return the calls whose records belong to a later send with the same key than the one at these times."""
+        """Return the calls whose records belong to a later send with the same key than the one at these times.
+
+        A later send that has ended without running does not count.
+        """
         fields = [CallRow.id, CallRow.sent_at]
         return {
             id_
             for some in chunks(list(sent_at))
-            for id_, latest in select(self.database, fields, CallRow.id.in_(some))
+            for id_, latest in select(
+                self.database, fields, CallRow.id.in_(some), SQL(f"NOT {IS_UNRUN}")
+            )
             if latest and (own := sent_at[id_]) and latest > own
         }
 

@@ -117,16 +117,6 @@ def test_a_batch_is_due_before_its_calls_expire(seconds: float, due: float) -> N
     assert batch.due == call.delivered + due
 
 
-def test_a_call_under_a_former_name_of_its_socket_still_runs_in_a_batch() -> None:
-    call = flows.item(flows.route())
-    renamed = structs.replace(call.route.socket, name="renamed.f")
-    callbacks = ExecutorCallbacks(print, print, print, print)
-    with selectors.DefaultSelector() as selector:
-        manager = BatchManager(selector, lambda _: None, callbacks, SystemClock())
-        manager.set_batches([renamed], [{"name": renamed.spec.task, "is_batch": True}])
-        assert (manager.take(call), manager.withdraw_batches()) == (True, [call])
-
-
 def test_expired_calls_leave_their_batch_but_not_while_the_admission_reads_its_line(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
