@@ -97,7 +97,9 @@ def finding(row: QueueRow) -> Finding | None:
     if has_dead_letters(row):
         return findings.dead_letters(row.name, row.reader if row.role == "dead" else "", row.total)
     if row.role == LEFT:
-        return findings.orphaned_messages(row.name, row.total)
+        # A call that began before a renaming or removal still runs, and needs no consumer.
+        waiting = row.total - (row.unacked or 0)
+        return findings.orphaned_messages(row.name, waiting) if waiting else None
     if not row.reason:
         return None
     return findings.waiting_messages(row.name, row.reader, row.due, row.reason)

@@ -17,6 +17,7 @@ from flowctl.clock import within
 from flowctl.errors import Denied
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.model.networks.naming import plug_queue
 from flowctl.model.networks.webhooks import PATH
 from flowctl.planning import rollout_reports
 from flowctl.recipe.changes.change_text import summary
@@ -208,9 +209,19 @@ def _refresh(control: Control, planned: Plan, action: str) -> Applied:
     return Applied(plan=planned, is_changed=is_changed, sentence=sentence, notes=notes)
 
 
-def _notes(control: Control, planned: Plan) -> Iterator[str]:
+def _waiting_notes(planned: Plan) -> Iterator[str]:
+    """Yield what becomes of the messages whose consumer has changed."""
+    spec = planned.recipe.spec
+    targets = {plug_queue(spec.name, plug): plug.target for plug in spec.plugs}
     for queue, count in planned.waiting.items():
-        yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
+        if queue in targets:
+            yield f"{plural(count, 'message')} in {queue} will go to its new target, {targets[queue]}"
+        else:
+            yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
+
+
+def _notes(control: Control, planned: Plan) -> Iterator[str]:
+    yield from _waiting_notes(planned)
     if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 

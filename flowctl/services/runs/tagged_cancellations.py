@@ -125,9 +125,13 @@ def _continuing(
 
 
 def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
-    """Return whether a run may have calls left; without the record of its first call, that is unknown."""
+    """Return whether a run may have calls left, dead letters among them; without the record of its first call, that is unknown."""
     is_open = any(map(tagged_calls.may_run, found)) or missing_calls(found) != 0
-    return is_open or run_id not in (str(call.id) for call in found)
+    retried = {call.replays for call in found}
+    may_be_retried = any(
+        call.status is CallStatus.FAILED and call.id not in retried for call in found
+    )
+    return is_open or may_be_retried or run_id not in (str(call.id) for call in found)
 
 
 def _tagged(

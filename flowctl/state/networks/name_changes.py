@@ -16,6 +16,7 @@ from flowctl.errors import Refused
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus
+from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import HELD, lock_places
@@ -130,11 +131,27 @@ def _refuse_in_use(database: Database, name: str, present: str) -> None:
             f"{renamed}, whose call {running[0][0]} still runs under it",
             remedy=f"flowctl wait call {running[0][0]}, or choose another name",
         )
+    if canvas := _find_open_canvas(database, name):
+        raise Refused(
+            f"{renamed}, to which the canvas {canvas} may still send a step",
+            remedy=f"flowctl wait call {canvas}, or choose another name",
+        )
     if _has_messages_to_move(database, name):
         raise Refused(
             f"{renamed}, and the scheduler has not yet moved all messages to the new one",
             remedy="try again in a moment, or choose another name",
         )
+
+
+def _find_open_canvas(database: Database, name: str) -> str:
+    """Return a canvas that began with a former name of a network or socket, and has not ended; else empty."""
+    network, _, socket = name.partition(".")
+    naming = CanvasRow.select(CanvasRow.id)
+    if socket:
+        naming = naming.where(CanvasRow.canvas.cast("TEXT").contains(f'"{socket}"'))
+    is_open = CallRow.status == CallStatus.WAITING, SQL(IS_UNFINISHED)
+    where = CallRow.id.in_(naming), CallRow.network == network, *is_open
+    return next((id_ for (id_,) in select(database, [CallRow.id], *where, limit=1)), "")
 
 
 def _has_messages_to_move(database: Database, name: str) -> bool:

@@ -10,7 +10,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.call_events import GATHER
-from flowctl.model.calls.messages import PURGED
+from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.canvas_tables import CanvasFailureRow
@@ -99,6 +99,7 @@ def expired_calls(before: datetime, network: str, retriable: Collection[str]) ->
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
+    where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
     if retriable:
         failed = CallRow.alias("failed")
         gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
@@ -133,9 +134,22 @@ def _has_stored_message() -> Any:
     is_held = HeldCallRow.call_id == CallRow.id, SQL("reason <> 'ended'")
     has_timer = fn.EXISTS(TimerRow.select(SQL("1")).where(*is_delayed))
     has_held_call = fn.EXISTS(HeldCallRow.select(SQL("1")).where(*is_held))
-    has_trash = fn.EXISTS(TrashRow.select(SQL("1")).where(TrashRow.at <= CallRow.finished_at))
-    is_in_trash = CallRow.error.startswith(f"{PURGED}:") & has_trash
+    is_in_trash = _is_in_trash(CallRow)
     return (CallRow.status == CallStatus.CANCELLED) & (has_timer | has_held_call | is_in_trash)
+
+
+def _is_in_trash(call: Any) -> Any:
+    """Return the condition that a call was purged, and a trash of that time still exists."""
+    has_trash = fn.EXISTS(TrashRow.select(SQL("1")).where(TrashRow.at <= call.finished_at))
+    return call.error.startswith(f"{PURGED}:") & has_trash
+
+
+def _runs_with_returning_steps() -> Any:
+    """Return the runs in which a canvas has failed for lack of a step whose message may still return."""
+    step = CallRow.alias("step")
+    may_return = step.error.startswith(f"{REMOVED}:") | _is_in_trash(step)
+    causes = step.id.in_(CanvasFailureRow.select(CanvasFailureRow.call_id))
+    return step.select(step.run_id).where(causes, may_return)
 
 
 def _begins_open_run() -> Any:

@@ -8,10 +8,14 @@ from msgspec import structs
 
 from agentd.local import local_control
 from flowctl import LocalFlow
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.canvas import Pipeline, Step
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.waits import Delay
 from flowctl.services import deletions
+from flowctl.services.calls import canvases
 from flowctl.services.calls.calls import CancelledKey
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
@@ -153,3 +157,45 @@ def test_retention_keeps_the_record_of_a_message_in_the_trash(flow, tmp_path):
     queues.purge(flow._control, "n.later")
     flow.advance(WEEKS)
     assert "p.mail" in collect(flow)
+
+
+STEPS = """
+network: n
+processors:
+  p: {source: {code: "def step(x): return x + 1"}, sockets: {first: step, last: step}}
+  order: {type: pipeline, steps: [p.first, p.last]}
+"""
+
+
+def start_steps(flow, tmp_path):
+    """Leave the first step of a pipeline in its queue, and return the `Control` of a user."""
+    (tmp_path / "n.yaml").write_text(STEPS)
+    flow.load(tmp_path / "n.yaml")
+    user = flow._control.for_user("cli", "flowctl")
+    flow.pause()
+    program = Pipeline(steps=(Step(socket="p.first"), Step(socket="p.last")))
+    canvases.send(user, program, [Payload(body=b"1")], SendOptions())
+    return user
+
+
+def test_retention_keeps_a_canvas_whose_step_is_in_the_trash(flow, tmp_path):
+    user = start_steps(flow, tmp_path)
+    queues.purge(user, "n.p.first")
+    retention.collect(user, [Age(kind="calls", seconds=0)])
+    undo.undo(user)
+    flow.resume()
+    assert flow.results("p.last") == [3]
+
+
+def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path):
+    user = start_steps(flow, tmp_path)
+    spec = user.store.flows.spec("n")
+    user.store.renaming.processor("n", "p", "q")
+    both = (
+        *user.store.flows.spec("n").processors,
+        *(own for own in spec.processors if own.name == "p"),
+    )
+    with pytest.raises(Refused, match="may still send a step"):
+        stores.apply(user.store, structs.replace(spec, processors=both))
+    user.store.renaming.processor("n", "q", "p")
+    flow.resume()

@@ -131,3 +131,13 @@ def test_a_gather_belongs_to_its_generator_and_not_to_its_last_value() -> None:
     gathering = tagged_calls.gathering_calls(calls, {"all": "p.orders"})
     assert tagged_calls.with_descendants(["last"], calls, {}, gathering) == {"last"}
     assert "list" in tagged_calls.with_descendants(["split"], calls, {}, gathering)
+
+
+def test_a_run_whose_failed_call_could_be_retried_is_cancelled(me: Control) -> None:
+    run = new_id()
+    me.store.traffic.recorder.commit(
+        [stores.finished_commit(run, run_id=run, status=CallStatus.FAILED)]
+    )
+    me.store.tags.add([(run, "order", "12", "", "shop", "parse.rows", run)], NOON)
+    tagged_cancellations.cancel(me, ("order=12",))
+    assert dropped(me, run, []) == {run}
