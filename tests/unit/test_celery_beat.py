@@ -231,6 +231,15 @@ def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> Non
     assert len(set(sent)) == 2
 
 
+def test_a_new_executor_does_not_wait_for_the_check_of_an_earlier_interval(monkeypatch) -> None:
+    rests = []
+    for seconds in 6 * 3600, 5:
+        monkeypatch.setattr(beat, "_checked_entries", set())
+        app = application(beat_schedule={"shortened": {"task": "shop.add", "schedule": seconds}})
+        rests.append(beat._Entries(app, ["shortened"]).tick())
+    assert rests[1] <= 5 < rests[0]
+
+
 def test_a_check_waits_for_entries_that_are_due_before_the_next_one(monkeypatch) -> None:
     app = application(beat_schedule={"a": {"task": "shop.add", "schedule": 15}})
     app.main = "waiting"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -80,6 +80,17 @@ def test_settings_are_found_in_each_spelling(namespace, names) -> None:
     app.config_from_object(SimpleNamespace(**dict.fromkeys(names, True)), namespace=namespace)
     unknown = ["worker_invented"] if namespace else []
     assert subjects(app) == [*unknown, "another transport (broker_transport)", "task_acks_late"]
+
+
+def test_what_the_former_result_backend_did_is_named(monkeypatch) -> None:
+    monkeypatch.setitem(sys.modules, "django_celery_results.models", ModuleType("models"))
+    settings = {"result_extended": True, "task_serializer": "pickle"}
+    lost = {
+        "django-celery-results (INSTALLED_APPS)",
+        "extended results of pickled tasks (result_extended)",
+    }
+    assert lost <= set(subjects(application(**settings)))
+    assert lost.isdisjoint(subjects(application(result_backend="redis://localhost", **settings)))
 
 
 def test_settings_of_another_backend_keep_their_effect() -> None:

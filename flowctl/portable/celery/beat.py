@@ -99,6 +99,10 @@ def register(app: Any, raise_refusal: Callable[[], None]) -> None:
     app.task(name=TASK, shared=False, lazy=False, ignore_result=bool(other_backend(app)))(check)
 
 
+_checked_entries: set[str] = set()
+"""The entries that this process has checked; the stored time of another may be that of an earlier schedule."""
+
+
 class _Times(NamedTuple):
     """What the result backend keeps for an entry, in ISO format."""
 
@@ -132,8 +136,10 @@ class _Entries:
     def _check(self, entry: Any) -> _Times:
         now = self._app.now()
         times = self._times.get(entry.name) or _Times(now.isoformat(), now.isoformat())
-        if now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_REST:
+        is_resting = now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_REST
+        if is_resting and entry.name in _checked_entries:
             return times
+        _checked_entries.add(entry.name)
         try:
             last_run = datetime.fromisoformat(times.last_run)
             entry.last_run_at = last_run.astimezone(self._app.timezone)

@@ -72,6 +72,7 @@ def differences(app: Any, tasks: Sequence[Any]) -> list[str]:
         *_schedulers(app),
         *_queues(app),
         *_connections(app),
+        *_results(app),
         *_code(),
     ):
         if names:
@@ -181,6 +182,21 @@ def _connections(app: Any) -> Iterator[tuple[str, list[str]]]:
         yield "another result backend", [backend]
     elif str(app.conf.result_backend).startswith("rpc"):
         yield "rpc results", [backend]
+
+
+def _results(app: Any) -> Iterator[tuple[str, list[str]]]:
+    """Yield what an application loses if flowctl's result backend has replaced its own."""
+    if beat.other_backend(app):
+        return
+    if "django_celery_results.models" in sys.modules:
+        yield "django-celery-results", ["INSTALLED_APPS"]
+    conf = app.conf
+    if (
+        conf.result_extended
+        and conf.task_serializer == "pickle"
+        and conf.result_serializer == "json"
+    ):
+        yield "extended results of pickled tasks", ["result_extended"]
 
 
 def other_applications(app: Any) -> list[str]:

@@ -172,7 +172,14 @@ FEATURES = {
     "queue arguments": "no effect; set `queue` of the sockets for lengths and lifetimes",
     "another result backend": (
         "it keeps working, but is slower, and a chord can fire twice or never after a crash; "
-        'set result_backend = "flowctl://"'
+        'set result_backend = "flowctl://", unless the application reads that backend itself'
+    ),
+    "django-celery-results": (
+        'no rows of TaskResult are written; if pages or code read them, keep result_backend = "django-db"'
+    ),
+    "extended results of pickled tasks": (
+        "a task fails with EncodeError if result_serializer cannot encode its arguments; "
+        'set result_serializer = "pickle", or turn off result_extended'
     ),
     "rpc results": 'replies need Celery\'s broker; set result_backend = "flowctl://"',
     "another transport": (
