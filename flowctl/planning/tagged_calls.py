@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import REMOVED
+from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.calls.tags import Selector, Tag, split_term
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.derived_ids import is_keyed_id
@@ -54,8 +54,8 @@ def other_calls(calls: Sequence[Call], selected: Collection[str]) -> list[str]:
 
 
 def may_run(call: Call) -> bool:
-    """Return whether a call is open, or ended only until its socket returns."""
-    is_left = call.is_unrun and call.failure is not None and call.failure.type == REMOVED
+    """Return whether a call is open, or ended only until its socket returns or its purge is undone."""
+    is_left = call.is_unrun and call.failure is not None and call.failure.type in (PURGED, REMOVED)
     return is_left or call.status not in TERMINAL
 
 

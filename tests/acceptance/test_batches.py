@@ -166,6 +166,8 @@ def test_a_waiting_batch_follows_its_socket_as_a_list(cluster: Cluster, operatio
         with cluster.control() as control:
             queue = "moved.one.mail"
             until(lambda: control.broker.depth([queue])[queue].unacked, "the worker has the call")
+        purge = cluster.invoke("queue", "purge", queue, "-y")
+        assert "workers have already received 1 message" in purge.stderr
         if operation == "rename":
             cluster.flowctl("rename", "processor", "moved/one", "other")
         else:

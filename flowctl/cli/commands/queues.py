@@ -127,6 +127,12 @@ def purge(
 
         count = queues.purge(control, name, for_good=for_good, progress=show_progress)
         _show_count(session, name, "removed", count)
+        if received := queues.count_received(control, name):
+            print_message(
+                session.flags,
+                f"warning: workers have already received {plural(received, 'message')}, which a purge does not"
+                " remove; pause the processor first, or use `flowctl cancel`",
+            )
 
 
 @app.command(name="rm", epilog="flowctl queue rm price.total 3f9a1c")

@@ -389,6 +389,11 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
     return count
 
 
+def count_received(control: Control, queue: str) -> int:
+    """Return the number of messages of a queue that workers have: they run, or wait for an executor or their batch."""
+    return backlog.due_depths(control, [queue]).get(queue, Depth()).unacked
+
+
 def network_of(queue: str) -> str:
     """Return the network of a queue."""
     return queue.partition(".")[0]

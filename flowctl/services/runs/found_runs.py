@@ -196,9 +196,11 @@ def _queued(control: Control, network: str, socket: str, call: str = "") -> RunP
 def _unrecorded(control: Control, match: Match) -> RunPlace:
     """Return the place of a run whose first message no worker has recorded; queues are counted, not read."""
     queue, run = f"{match.network}.{match.socket}", CallId(match.run_id)
-    queue = renamed_queues.present_names(control, [queue]).get(queue, queue)
-    network, _, socket = queue.partition(".")
     timer = stored_calls.timer_of(control, run)
+    queue = control.store.renaming.history().present(queue, match.at)
+    if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed
+        queue = timer.queue
+    network, _, socket = queue.partition(".")
     if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs

@@ -10,6 +10,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.calls.messages import PURGED, Failure
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
@@ -138,6 +139,22 @@ def test_a_run_whose_failed_call_could_be_retried_is_cancelled(me: Control) -> N
     me.store.traffic.recorder.commit(
         [stores.finished_commit(run, run_id=run, status=CallStatus.FAILED)]
     )
+    me.store.tags.add([(run, "order", "12", "", "shop", "parse.rows", run)], NOON)
+    tagged_cancellations.cancel(me, ("order=12",))
+    assert dropped(me, run, []) == {run}
+
+
+def test_a_purged_run_is_cancelled_because_undo_would_return_it(me: Control) -> None:
+    run = new_id()
+    purged = stores.call(
+        run,
+        run_id=run,
+        status=CallStatus.CANCELLED,
+        worker="",
+        started_at=None,
+        failure=Failure(type=PURGED, message=""),
+    )
+    me.store.traffic.recorder.commit([Finished(call=purged)])
     me.store.tags.add([(run, "order", "12", "", "shop", "parse.rows", run)], NOON)
     tagged_cancellations.cancel(me, ("order=12",))
     assert dropped(me, run, []) == {run}
