@@ -293,9 +293,7 @@ def is_ordered(store: Store, part: str) -> bool:
     if owner is None:
         return False
     socket, plug = owner
-    limit = socket.spec.limit
-    has_order = bool(socket.spec.debounce or (limit and limit.concurrency == 1))
-    return has_order and not (plug and plug.spec.gather)
+    return socket.spec.keeps_order and not (plug and plug.spec.gather)
 
 
 def physical(broker: Broker) -> Broker:

@@ -21,6 +21,7 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, QueueLimits, Source, SourceKind
+from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import CallStatus, Desired
 from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log, deletions
@@ -356,6 +357,18 @@ def test_a_key_that_was_purged_twice_returns(control: Control, shop: str) -> Non
     queues.purge(control, queue)
     undo.undo(control, first.id)
     assert waiting(control, queue) == [sent]
+
+
+def test_the_move_of_an_ordered_socket_warns(shop: str) -> None:
+    bank, tasks = apart(shop).processors
+    ordered = structs.replace(bank.sockets[0], limit=PartitionLimit(concurrency=1))
+    target = structs.replace(
+        apart(shop), processors=(structs.replace(bank, sockets=(ordered,)), tasks)
+    )
+    _, warning = renamed_queues.move_notes(diff(together(shop), target))
+    assert warning.startswith(
+        "calls of bank.pay that are sent during this change may run out of order"
+    )
 
 
 def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:

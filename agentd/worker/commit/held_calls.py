@@ -56,6 +56,8 @@ class HeldCallFeed:
         self._assignment: Assignment | None = None
         self._sockets: dict[str, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
+        self._former: set[str] = set()
+        """The sockets that it had before; calls may have been stored and taken under a former name."""
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
         self._has_returns = False
@@ -90,7 +92,9 @@ class HeldCallFeed:
         ended = self._control.store.traffic.partitions.hold(
             sockets, [held for _, held in holds], repeats
         )
-        self._sockets = sockets | self._sockets
+        self._sockets = {
+            name: sockets[name] for name in sockets.keys() - self._former
+        } | self._sockets
         self.is_needed, self.due = True, 0.0
         return [item for item, _ in holds if item.message.id in ended]
 
@@ -123,12 +127,11 @@ class HeldCallFeed:
             self._assign(demand.assignment)
         self._intake.update(demand, now, is_storing=is_storing)
         self.due = min(self._intake.due, self._unread.count(now), self._follow_intake(now))
+        if self._has_returns and (names := {*self._sockets, *self._former}):
+            self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
+            self._has_returns = False
         if not self._sockets:
             return []
-        partitions = self._control.store.traffic.partitions
-        if self._has_returns:
-            partitions.give_back(self._sockets, self._lease, self._taken)
-            self._has_returns = False
         if now - self._checked >= CHECK_INTERVAL:
             self._check_leases(now)
         self.due = min(self.due, self._checked + CHECK_INTERVAL)
@@ -161,6 +164,7 @@ class HeldCallFeed:
         }
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
+        self._former = (self._former | self._sockets.keys()) - specs.keys()
         self._assignment, self._sockets = assignment, sockets
         self._lengths = held_lengths(assignment)
         self._has_returns = self._renewed > -inf  # under a new name, perhaps

@@ -153,6 +153,13 @@ def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
     return Action.GIVE_BACK if is_stale else None
 
 
+def give_back_former_batch(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Give back a call for a batch whose socket was renamed, moved or removed while the call was prepared."""
+    socket = call.route.socket
+    is_former = socket.spec.batch and admission.batch_tasks.get(socket.name) != socket.spec.task
+    return Action.GIVE_BACK if is_former else None
+
+
 def wait_for_priority(call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls while messages of a higher priority may wait at the broker."""
     backlogs = admission.backlogs
@@ -218,6 +225,7 @@ START_RULES: list[Rule] = [
     refuse_expired,
     limit_rate,
     give_back_stale,
+    give_back_former_batch,
     wait_for_priority,
     end_cancelled,
     end_unscheduled,
@@ -301,6 +309,8 @@ class Admission:
         self.executors, self.clock = executors, clock
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
+        self.batch_tasks: dict[str, str] = {}
+        """The functions of the sockets with batches, by their names."""
         self.rate_limited: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
@@ -324,6 +334,7 @@ class Admission:
         """Set the processor and its sockets; return whether its limits changed."""
         had_partitions, self.assignment = self.has_partitions, assignment
         self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
+        self.batch_tasks = {own.name: own.spec.task for own in assignment.sockets if own.spec.batch}
         self._tag_paths = {
             own.name: paths_checksum(own.spec.tags) for own in assignment.sockets if own.spec.tags
         }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated
 
 import typer
@@ -12,7 +13,7 @@ from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
-from flowctl.cli.frame.session import session_of
+from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.access import accounts
 from flowctl.services.cluster import health
@@ -47,6 +48,7 @@ def processor(
         network = renaming.rename_processor(control, name, new)
         message = f"processor {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
+        _warn(session, renaming.order_warnings(control, network, new))
         if wait:
             await_network(session, control, network, since, limit)
 
@@ -75,9 +77,15 @@ def network(
         left = renaming.rename_network(control, name, new)
         message = f"network {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "network", new, message, {"formerly": name})
+        _warn(session, renaming.order_warnings(control, new))
         if limited := accounts.accounts_limited_to(control, new):
             print_message(session.flags, f"now limited to {new}: {', '.join(limited)}")
         if left:
             print_message(session.flags, left)
         if wait:
             await_network(session, control, new, since, limit)
+
+
+def _warn(session: Session, notes: Iterable[str]) -> None:
+    for note in notes:
+        print_message(session.flags, f"warning: {note}")

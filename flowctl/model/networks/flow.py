@@ -174,6 +174,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     """data: the object, if it is not in the module."""
 
     @property
+    def keeps_order(self) -> bool:
+        """Whether the order of its messages decides that of its calls, or which of them runs."""
+        return bool(self.debounce or (self.limit and self.limit.concurrency == 1))
+
+    @property
     def has_partitions(self) -> bool:
         """Whether its calls wait in the database for their turn."""
         return bool(self.limit or self.fair or self.debounce)

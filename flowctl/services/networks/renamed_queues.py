@@ -6,7 +6,7 @@ messages, and also those that are sent to the old queues later.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Container, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.broker.base import Depth, QueueSpec
@@ -14,12 +14,13 @@ from flowctl.errors import PublishFailed, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.flow import Processor, SocketSpec
 from flowctl.model.networks.naming import parked_queue
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog, queues
+from flowctl.text.formatting import first_of
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged: workers hold longer calls by a claim."""
@@ -79,10 +80,24 @@ def follow_changes(control: Control, changes: Changes) -> None:
 
 def move_notes(changes: Changes) -> list[str]:
     """Return a sentence for each socket that changes move to another processor."""
-    return [
+    moved = moves(changes)
+    notes = [
         f"{old} moves to {new}, with its waiting calls, keys and senders"
-        for old, new in moves(changes).items()
+        for old, new in moved.items()
     ]
+    added = {change.name: change.after for change in changes.of("socket", "add")}
+    specs = {name: added[name] for name in moved.values()}
+    return notes + order_notes(
+        {name: spec for name, spec in specs.items() if isinstance(spec, SocketSpec)}
+    )
+
+
+def order_notes(renamed: Mapping[str, SocketSpec]) -> list[str]:
+    """Return a warning if sockets that get other queues depend on the order of their messages."""
+    if not (names := sorted(name for name, spec in renamed.items() if spec.keeps_order)):
+        return []
+    danger = f"calls of {first_of(names)} that are sent during this change may run out of order"
+    return [f"{danger}; stop their senders meanwhile if that matters"]
 
 
 def present_names(control: Control, names: Sequence[str]) -> dict[str, str]:

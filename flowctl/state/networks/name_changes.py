@@ -134,7 +134,7 @@ def _refuse_in_use(database: Database, name: str, present: str) -> None:
     if canvas := _find_open_canvas(database, name):
         raise Refused(
             f"{renamed}, to which the canvas {canvas} may still send a step",
-            remedy=f"flowctl wait call {canvas}, or choose another name",
+            remedy=f"let it finish, choose another name, or end it: flowctl cancel --run {canvas}",
         )
     if _has_messages_to_move(database, name):
         raise Refused(
@@ -144,14 +144,18 @@ def _refuse_in_use(database: Database, name: str, present: str) -> None:
 
 
 def _find_open_canvas(database: Database, name: str) -> str:
-    """Return a canvas that began with a former name of a network or socket, and has not ended; else empty."""
+    """Return a canvas that began with a former name of a network or socket, and may continue; else empty."""
     network, _, socket = name.partition(".")
-    naming = CanvasRow.select(CanvasRow.id)
+    text = CanvasRow.canvas.cast("TEXT")
+    is_own = CallRow.network == network
     if socket:
-        naming = naming.where(CanvasRow.canvas.cast("TEXT").contains(f'"{socket}"'))
-    is_open = CallRow.status == CallStatus.WAITING, SQL(IS_UNFINISHED)
-    where = CallRow.id.in_(naming), CallRow.network == network, *is_open
-    return next((id_ for (id_,) in select(database, [CallRow.id], *where, limit=1)), "")
+        is_naming = (is_own & text.contains(f'"{socket}"')) | text.contains(f'"{network}/{socket}"')
+    else:
+        is_naming = is_own | text.contains(f'"{network}/')
+    # A retry, or the undo of a purge, continues one that has failed.
+    is_open = CallRow.status.in_([CallStatus.WAITING, CallStatus.FAILED])
+    query = CanvasRow.select(CanvasRow.id).join(CallRow, on=(CallRow.id == CanvasRow.id))
+    return next((id_ for (id_,) in database.rows(query.where(is_naming, is_open).limit(1))), "")
 
 
 def _has_messages_to_move(database: Database, name: str) -> bool:

@@ -187,8 +187,11 @@ def test_retention_keeps_a_canvas_whose_step_is_in_the_trash(flow, tmp_path):
     assert flow.results("p.last") == [3]
 
 
-def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path):
+@pytest.mark.parametrize("is_purged", [False, True])
+def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path, is_purged):
     user = start_steps(flow, tmp_path)
+    if is_purged:
+        queues.purge(user, "n.p.first")
     spec = user.store.flows.spec("n")
     user.store.renaming.processor("n", "p", "q")
     both = (
@@ -199,3 +202,4 @@ def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path):
         stores.apply(user.store, structs.replace(spec, processors=both))
     user.store.renaming.processor("n", "q", "p")
     flow.resume()
+    flow.failures()

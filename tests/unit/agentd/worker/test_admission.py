@@ -17,7 +17,7 @@ from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
-from flowctl.model.networks.limits import Rate
+from flowctl.model.networks.limits import Batch, Rate
 from tests.agent_transcript import make_assignment
 from tests.flows import NOW, item, plug, route, socket
 
@@ -78,6 +78,18 @@ def test_calls_start_in_order_and_returned_ones_go_first(
     executors.room = 5
     admission.admit((), 0.0)
     assert executors.started == ["c1", "c4", "c5", "c2", "c3"]
+
+
+def test_a_call_for_the_batch_of_a_former_socket_is_given_back(
+    admission: Admission, executors: Executors
+) -> None:
+    call = new()
+    former = call.route.socket
+    batched = structs.replace(
+        former, name="old.rows", spec=structs.replace(former.spec, batch=Batch(size=2))
+    )
+    call.route = replace(call.route, socket=batched)
+    assert (admission.admit([call], 0.0).stale, executors.started) == ([call], [])
 
 
 @pytest.mark.parametrize("flag", ["redelivered", "again", "keyed"])
