@@ -101,6 +101,7 @@ class Daemon:
         self._observe = observe
         self._stopping = self._is_notified = False
         # A signal handler must not use locks that this thread may hold: this queue has none.
+        self._seen_revision = -1
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._lock = threading.Lock()
         self._tasks: LeaderTasks | None = None
@@ -185,7 +186,10 @@ class Daemon:
             is_changed = self._is_changed(tasks)
             for follower in self._followers if is_changed else ():
                 follower.wake()
-            if is_changed or self._control.clock.monotonic() >= self._next_run:
+            is_planned = (
+                self._last_run is not None and self._last_run.revision == self._seen_revision
+            )
+            if not is_planned or self._control.clock.monotonic() >= self._next_run:
                 self._run_planner(tasks)
         except Conflict as error:
             self.leadership.step_down(error.message)
@@ -195,8 +199,9 @@ class Daemon:
         return self._last_run.sentence if self._last_run else ""
 
     def _is_changed(self, tasks: LeaderTasks) -> bool:
-        revision = tasks.flow_cache.revision()
-        return self._last_run is None or revision != self._last_run.revision
+        # Not that of the planner's run, which may have read a change for which no follower was woken.
+        before, self._seen_revision = self._seen_revision, tasks.flow_cache.revision()
+        return self._last_run is None or self._seen_revision != before
 
     def _run_planner(self, tasks: LeaderTasks) -> None:
         clock = self._control.clock

@@ -1,5 +1,6 @@
 import logging
 import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -58,6 +59,29 @@ def test_scheduler_plans_after_a_change_or_an_interval(
     clock.pass_(0.3)
     daemon.cycle()
     assert len(looks) >= 5
+
+
+def test_a_change_that_the_planner_reads_first_still_wakes_the_other_threads(
+    control, clock, daemon, declare, monkeypatch
+):
+    wakes = []
+    monkeypatch.setattr(daemon, "_followers", [SimpleNamespace(wake=lambda: wakes.append(1))])
+    daemon.leadership.step()
+    daemon.cycle()
+    run_planner = daemon._run_planner
+
+    def run_after_change(tasks):
+        declare(parse={"concurrency": 0})
+        tasks.flow_cache.revision()
+        run_planner(tasks)
+
+    clock.pass_(POLICY.look)
+    with monkeypatch.context() as patch:
+        patch.setattr(daemon, "_run_planner", run_after_change)
+        daemon.cycle()
+    wakes.clear()
+    daemon.cycle()
+    assert wakes == [1]
 
 
 def test_a_leader_that_lost_its_term_waits_again(control, clock, daemon, beat, declare):
