@@ -258,6 +258,8 @@ class Worker:
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
+            if before and _partitioned_tasks(assignment) - _partitioned_tasks(before):
+                self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
         generation = assignment.processor.generation
         has_files = self._identity.generation in (-1, generation) or (is_new and before is not None)
@@ -604,3 +606,7 @@ def _has_lost_socket(before: Assignment, after: Assignment) -> bool:
     return any(
         (own.name, own.spec.task, bool(own.spec.batch)) not in present for own in before.sockets
     )
+
+
+def _partitioned_tasks(assignment: Assignment) -> set[str]:
+    return {socket.spec.task for socket in assignment.sockets if socket.spec.has_partitions}

@@ -17,7 +17,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Yielded
 from flowctl.model.calls.joining import FIELD_KEY, Arrival, Slot
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, keyed_call_id, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, QueueLimits, Source, SourceKind
@@ -32,6 +32,7 @@ from flowctl.services.networks import affected, networks, renamed_queues, renami
 from flowctl.services.queues import queues
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_pages
+from flowctl.state.calls.outbox import put
 from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
 from flowctl.state.store import open_store
@@ -174,6 +175,20 @@ def join(control: Control, shop: str) -> None:
     control.store.traffic.joins.arrive(
         [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
     )
+
+
+def test_a_value_under_a_former_name_returns_after_its_sender_has_confirmed_it(
+    control: Control, shop: str
+) -> None:
+    store, socket = control.store, f"{shop}.tasks.pay"
+    sent = Outgoing(queue=socket, message=stores.message("value"))
+    database = store.flows.database
+    database.run(lambda: put(database, [("sender", sent)]), Mode.WRITE)
+    join(control, shop)
+    assert store.renaming.return_values([socket]) == 0
+    store.traffic.outbox.mark_sent([sent])
+    assert store.renaming.return_values([socket]) == 1
+    assert store.traffic.outbox.unsent_owners([socket]) == {"value": "value"}
 
 
 def test_a_move_does_not_separate_gathered_values(control: Control, shop: str) -> None:

@@ -19,7 +19,7 @@ from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids
-from flowctl.state.calls.outbox import put
+from flowctl.state.calls.outbox import is_confirmed, put
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
@@ -155,7 +155,7 @@ class HeldCalls(Repository):
         update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
         released = []
         if must_leave:
-            leaving = [own, _IS_HELD]
+            leaving = [own, _IS_HELD, is_confirmed(row.call_id)]
             if keeps_backoff:
                 is_early = own, row.reason == HoldReason.RETRY, row.due_at > now
                 waiting = row.select(row.limit_partition).where(*is_early)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
+from typing import Any
 
 from msgspec import structs
+from peewee import SQL, fn
 
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
@@ -155,6 +157,14 @@ def _timer_row(timer: Timer) -> tuple[object, ...]:
         message.id, message.attempt, timer.queue, micros(timer.due_at), timer.place,
         int(is_trash(timer.queue)), message.run_id, pointer.canvas if pointer else "", encode(message),
     )  # fmt: skip
+
+
+def is_confirmed(message_id: Any) -> Any:
+    """Return the condition that the sender of a message has deleted it from the outbox.
+
+    Only then may the message be put there again: the row would be the same, and the sender would delete it.
+    """
+    return ~fn.EXISTS(OutboxRow.select(SQL("1")).where(OutboxRow.message_id == message_id))
 
 
 def forget(database: Database, messages: Sequence[Outgoing]) -> None:

@@ -33,7 +33,7 @@ from flowctl.recipe.load.new_names import (
     with_own_steps,
 )
 from flowctl.state.calls.join_values import load_values, take
-from flowctl.state.calls.outbox import put
+from flowctl.state.calls.outbox import is_confirmed, put
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import (
@@ -234,7 +234,9 @@ class Renaming(Repository):
         found = [
             value
             for some in chunks(sockets)
-            for value in load_values(self.database, SlotRow.socket.in_(some))
+            for value in load_values(
+                self.database, SlotRow.socket.in_(some), is_confirmed(SlotRow.call_id)
+            )
         ]
         if not found:
             return 0
