@@ -86,9 +86,13 @@ class Puppy(Dog):
     mother: Annotated[str | None, pydantic.AfterValidator(lambda name: name or "unknown")] = None
 
 
+# Before 2.8, pydantic takes the first member that fits, and flowctl refuses a puppy that would arrive as a dog.
+AnyDog = Puppy | Dog if pydantic.VERSION.startswith("2.7.") else Dog | Puppy
+
+
 class Owner(pydantic.BaseModel):
     pet: Cat | Dog = pydantic.Field(discriminator="kind")
-    others: dict[int, Dog | Puppy] = {}
+    others: dict[int, AnyDog] = {}
 
 
 @pytest.mark.parametrize(
