@@ -44,6 +44,7 @@ from agentd.worker.intake.partition_demand import (
     taken_calls,
     taken_window,
 )
+from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
@@ -201,12 +202,7 @@ class Worker:
 
     def _proceed(self) -> None:
         admission = self._admission
-        if (
-            admission.waiting
-            or admission.rate_limited
-            or admission.canary
-            or admission.reading.entries
-        ):
+        if admission.has_work:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
@@ -235,7 +231,7 @@ class Worker:
             return
         self._triage.assign(assignment)
         # There may be more calls than new limits let start soon, or some for a socket that is no longer the same.
-        if self._admission.assign(assignment) or (before and _has_lost_socket(before, assignment)):
+        if self._admission.assign(assignment) or has_lost_socket(before, assignment):
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
@@ -258,7 +254,7 @@ class Worker:
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
-            if before and _partitioned_tasks(assignment) - _partitioned_tasks(before):
+            if before and has_new_partitioned_task(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
         generation = assignment.processor.generation
@@ -598,15 +594,3 @@ class Worker:
         self._consumer.close()
         self._reporter.end(self._clock.monotonic())
         self._wakeup.close()
-
-
-def _has_lost_socket(before: Assignment, after: Assignment) -> bool:
-    """Return whether a socket was removed or renamed, or calls another function or calls it in another form."""
-    present = {(own.name, own.spec.task, bool(own.spec.batch)) for own in after.sockets}
-    return any(
-        (own.name, own.spec.task, bool(own.spec.batch)) not in present for own in before.sockets
-    )
-
-
-def _partitioned_tasks(assignment: Assignment) -> set[str]:
-    return {socket.spec.task for socket in assignment.sockets if socket.spec.has_partitions}

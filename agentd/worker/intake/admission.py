@@ -350,6 +350,11 @@ class Admission:
         }
         return before != (self.rate, self.socket_rates) or had_partitions != self.has_partitions
 
+    @property
+    def has_work(self) -> bool:
+        """Whether `admit` may start or end a call without a new one."""
+        return bool(self.waiting or self.rate_limited or self.canary or self.reading.entries)
+
     def set_canary(self, line: CanaryLine | None) -> None:
         """Begin or end a rollout; the calls that waited for the former canary go first."""
         former, self.canary = self.canary, line

@@ -1,0 +1,23 @@
+"""The changes between two assignments that concern calls which a worker receives. Pure."""
+
+from __future__ import annotations
+
+from flowctl.model.cluster.placement import Assignment
+
+
+def has_lost_socket(before: Assignment | None, after: Assignment) -> bool:
+    """Return whether a socket was removed or renamed, or calls another function or calls it in another form."""
+    return before is not None and not _forms(before) <= _forms(after)
+
+
+def has_new_partitioned_task(before: Assignment, after: Assignment) -> bool:
+    """Return whether the calls of a further function are held, which needs its parameters."""
+    return not _partitioned_tasks(after) <= _partitioned_tasks(before)
+
+
+def _forms(assignment: Assignment) -> set[tuple[str, str, bool]]:
+    return {(own.name, own.spec.task, bool(own.spec.batch)) for own in assignment.sockets}
+
+
+def _partitioned_tasks(assignment: Assignment) -> set[str]:
+    return {socket.spec.task for socket in assignment.sockets if socket.spec.has_partitions}
