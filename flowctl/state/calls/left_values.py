@@ -21,10 +21,10 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.place_locks import lock_places
-from flowctl.state.db.rows import count, delete, select
+from flowctl.state.db.rows import count, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import SlotRow
-from flowctl.state.networks.removal import IS_LEFT, end_waits
+from flowctl.state.networks.removal import IS_LEFT, end_waits, forget_used_values
 
 _IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
 _COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE {_IS_REMOVED} AND socket = {{0}} AND {IS_LEFT} GROUP BY socket"
@@ -83,9 +83,7 @@ class LeftValues(Repository):
         """Delete what the `latest` joins of these removed sockets have kept for further calls."""
         is_removed = SlotRow.socket.not_in(SocketRow.select(SocketRow.queue))
         for some in chunks(sockets):
-            delete(
-                self.database, SlotRow, SlotRow.socket.in_(some), is_removed, SQL(f"NOT {IS_LEFT}")
-            )
+            forget_used_values(self.database, SlotRow.socket.in_(some) & is_removed)
 
     @writing
     def end_late(self, socket: str) -> None:

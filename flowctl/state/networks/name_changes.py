@@ -75,7 +75,7 @@ def rename(database: Database, old: str, new: str, *, merges: bool = False) -> N
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
-        delete(database, FireRow, _covered(FireRow.socket, new))
+        delete(database, FireRow, is_covered(FireRow.socket, new))
         rename_in(database, FireRow.socket, old, new)
     _rename_waiting(database, old, new, is_network=network != former_network)
     if old.endswith("."):
@@ -86,7 +86,7 @@ def rename(database: Database, old: str, new: str, *, merges: bool = False) -> N
 
 def forget_former_values(database: Database, name: str) -> None:
     """Delete the used values that the joins of a removed network or socket have left under a name."""
-    forget_used_values(database, _covered(SlotRow.socket, name))
+    forget_used_values(database, is_covered(SlotRow.socket, name))
 
 
 def take(database: Database, name: str) -> str:
@@ -164,10 +164,11 @@ def _has_messages_to_move(database: Database, name: str) -> bool:
         queue
         for table in (TimerRow, OutboxRow)
         for (queue,) in database.rows(
-            table.select(table.queue).where(_covered(table.queue, name)).distinct()
+            table.select(table.queue).where(is_covered(table.queue, name)).distinct()
         )
     }
-    present = {history(database).present(queue).removesuffix(DEAD) for queue in queues}
+    names = history(database)
+    present = {names.present(queue).removesuffix(DEAD) for queue in queues}
     return any(
         count(database, table, table.queue.in_(sorted(present))) for table in (SocketRow, PlugRow)
     )
@@ -199,7 +200,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
     for column in (HeldCallRow.limit_name, HeldCallRow.socket):
         rename_in(database, column, old, new, *has_socket)
     # A socket continues what a removed one of its new name has left.
-    for (socket,) in select(database, [SocketRow.queue], _covered(SocketRow.queue, new)):
+    for (socket,) in select(database, [SocketRow.queue], is_covered(SocketRow.queue, new)):
         reopen_waits(database, socket)
     if is_network:
         rename_in(database, TrashRow.origin, old, new)
@@ -208,7 +209,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
 def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
     """Replace a name, or the beginning of names, in a column."""
     query = column.model.update({column: _renamed(column, old, new)})
-    database.change(query.where(_covered(column, old), *where))
+    database.change(query.where(is_covered(column, old), *where))
 
 
 def _renamed(column: Any, old: str, new: str) -> Any:
@@ -221,7 +222,7 @@ def record_key_scopes(database: Database, network: str) -> None:
     update(database, SocketRow, where, key_scope=SocketRow.queue)
 
 
-def _covered(column: Any, name: str) -> Any:
+def is_covered(column: Any, name: str) -> Any:
     """Return the condition of `name_history.covers`."""
     if name.endswith("."):
         return (column >= name) & (column < f"{name[:-1]}/")  # `.` is followed by `/`

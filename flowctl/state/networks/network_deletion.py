@@ -64,9 +64,12 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 
 def _purge(database: Database, network: str) -> dict[str, int]:
     """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
-    delete(database, SlotRow, _inside(SlotRow.socket, network), SQL(f"NOT {IS_LEFT}"))
+    prefix = f"{network}."
+    delete(
+        database, SlotRow, name_changes.is_covered(SlotRow.socket, prefix), SQL(f"NOT {IS_LEFT}")
+    )
     for table in (GatheringRow, FiringRow, FireRow):
-        delete(database, table, _inside(table.socket, network))
+        delete(database, table, name_changes.is_covered(table.socket, prefix))
     is_own = name_changes.calls_under_all_names(database, network, "", "")
     if is_own is None:
         is_own = CallRow.network == network
@@ -99,8 +102,3 @@ def _has_stored_message() -> Any:
     timers = TimerRow.select(SQL("1")).where(TimerRow.run_id == RunTagRow.run_id)
     held = HeldCallRow.select(SQL("1")).where(HeldCallRow.run_id == RunTagRow.run_id)
     return fn.EXISTS(timers) | fn.EXISTS(held)
-
-
-def _inside(column: Any, network: str) -> Any:
-    """Return the condition that a queue belongs to a network (`.` is followed by `/`)."""
-    return (column >= f"{network}.") & (column < f"{network}/")

@@ -66,7 +66,7 @@ def reopen_left_values(database: Database, ids: Any) -> None:
 
 
 def forget_used_values(database: Database, is_chosen: Any) -> None:
-    """Delete what `latest` joins of removed sockets have kept, before other sockets take their names."""
+    """Delete what `latest` joins of removed sockets have kept for further calls."""
     is_waiting = CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
     has_waiting_call = fn.EXISTS(CallRow.select(SQL("1")).where(*is_waiting))
     delete(database, SlotRow, is_chosen, SQL(f"NOT {IS_LEFT}"), ~has_waiting_call)
