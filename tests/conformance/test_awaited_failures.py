@@ -16,7 +16,7 @@ from flowctl.model.calls.failed_tickets import Aftermath
 from flowctl.model.calls.messages import OMITTED, Failure
 from flowctl.model.calls.tickets import issue
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.retention import Age
+from flowctl.model.cluster.retention import Age, DeadLetterSockets
 from flowctl.model.networks.flow import OnFailure, PlugSpec
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import CallStatus
@@ -43,11 +43,12 @@ def test_an_awaited_failure_and_its_event_outlast_the_retention_time(store: Stor
     other = stores.finished_commit(
         "ab", status=CallStatus.FAILED, socket="parse.tick", run_id="other"
     )
-    store.traffic.recorder.commit([other, stores.finished_commit("c")])
-    later, sockets = stores.NOON + timedelta(days=36500), ["shop.parse.tick"]
+    store.traffic.recorder.commit([other, stores.finished_commit("c", run_id="done")])
+    later = stores.NOON + timedelta(days=36500)
+    sockets = DeadLetterSockets(possible=frozenset({"shop.parse.tick"}))
     assert calls.count(CallFilter(call_id="a")) == 1
     assert store.retention.older("calls", later, "", sockets) == 2
-    assert calls.expire(later, 10, retriable=sockets) == 2
+    assert calls.expire(later, 10, letters=sockets) == 2
     store.events.expire(later)
     assert store.traffic.retries.find_awaited([awaited, other.call]) == [awaited]
     assert calls.expire(later, 10) == store.events.expire(later) == 1

@@ -37,3 +37,15 @@ class Collected(Struct, frozen=True, kw_only=True):
     who: str
     """The user who set the retention."""
     count: int
+
+
+class DeadLetterSockets(Struct, frozen=True, kw_only=True):
+    """The sockets (`network.processor.socket`) whose failed calls can still be retried."""
+
+    seen: frozenset[str] = frozenset()
+    """The sockets that have dead letters."""
+    possible: frozenset[str] = frozenset()
+    """These, and the sockets whose dead letters the broker may have failed to count."""
+
+
+NO_LETTERS = DeadLetterSockets()

@@ -7,14 +7,21 @@ scheduler, else it is the default. It is stored in the state database.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from datetime import datetime, timedelta
 from math import inf
 
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.retention import AGES, OF_NETWORKS, VALUES, Age, Collected
+from flowctl.model.cluster.retention import (
+    AGES,
+    NO_LETTERS,
+    OF_NETWORKS,
+    VALUES,
+    Age,
+    Collected,
+    DeadLetterSockets,
+)
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.naming import dead_queue, nearest, socket_queue
 from flowctl.model.states import CallStatus
@@ -173,31 +180,43 @@ def _before(now: datetime, age: Age) -> datetime:
 
 
 def _count_older(control: Control, kind: str, before: datetime, network: str) -> int:
-    retriable = _retriable_sockets(control, before, network) if kind == "calls" else ()
-    return control.store.retention.older(kind, before, network, retriable)
+    letters = _dead_letter_sockets(control, before, network) if kind == "calls" else NO_LETTERS
+    return control.store.retention.older(kind, before, network, letters)
 
 
-def _retriable_sockets(control: Control, before: datetime, network: str) -> set[str]:
-    """Return the sockets, as they are recorded, whose older failed calls may have dead letters.
+def _dead_letter_sockets(control: Control, before: datetime, network: str) -> DeadLetterSockets:
+    """Return the sockets, as they are recorded, whose older failed calls have or may have dead letters.
 
-    With RabbitMQ a queue seems empty while it is read. So its depth counts only for a socket with an error
-    plug, whose failures seldom become dead letters, and for a removed one.
+    With RabbitMQ a queue seems empty while it is read. So an empty queue rules dead letters out only for a socket
+    with an error plug, whose failures seldom become dead letters, and for a removed one.
     """
     older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
     if not (
         calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))
     ):
-        return set()
+        return NO_LETTERS
     flows, places = control.store.flows, renamed_queues.present_sockets(control, calls)
     sockets = set(places.values())
     removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
     doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
-    if dead := {dead_queue(".".join(place)): place for place in doubtful}:
-        with suppress(BrokerUnavailable, Denied):
-            depths = backlog.due_depths(control, dead)
-            sockets -= doubtful - {dead[queue] for queue, depth in depths.items() if depth.total}
-    return {f"{call.network}.{call.socket}" for call in calls if places[call.id] in sockets}
+    seen = _with_dead_letters(control, sockets)
+    possible = seen | (sockets - doubtful)
+    names = [(f"{call.network}.{call.socket}", places[call.id]) for call in calls]
+    return DeadLetterSockets(
+        seen=frozenset(name for name, place in names if place in seen),
+        possible=frozenset(name for name, place in names if place in possible),
+    )
+
+
+def _with_dead_letters(control: Control, sockets: set[tuple[str, str]]) -> set[tuple[str, str]]:
+    """Return the sockets whose queue of dead letters is not empty; all if the broker does not report it."""
+    dead = {dead_queue(".".join(place)): place for place in sockets}
+    try:
+        depths = backlog.due_depths(control, dead)
+    except (BrokerUnavailable, Denied):
+        return sockets
+    return {dead[queue] for queue, depth in depths.items() if depth.total}
 
 
 def _collection_row(age: Age, count: int) -> Collected:
@@ -234,10 +253,12 @@ def _remove_calls(
     if with_cancellations:
         traffic.cancels.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
     traffic.entries.expire(before, network)
-    total, gone, retriable = 0, BATCH, _retriable_sockets(control, before, network)
+    letters = _dead_letter_sockets(control, before, network)
+    total = 0
+    gone = BATCH
     while gone == BATCH and control.clock.monotonic() < deadline:
         gone = traffic.calls.expire(
-            before, BATCH, network, with_cancellations=with_cancellations, retriable=retriable
+            before, BATCH, network, with_cancellations=with_cancellations, letters=letters
         )
         total += gone
     if gone < BATCH:

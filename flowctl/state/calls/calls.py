@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -15,6 +15,7 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
+from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
@@ -430,10 +431,10 @@ class Calls(Repository):
 
     def expire(
         self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False,
-        retriable: Collection[str] = (),
+        letters: DeadLetterSockets = NO_LETTERS,
     ) -> int:  # fmt: skip
         """Delete at most `limit` of the `expired_calls` (of a network), and return their number."""
-        where = expired_calls(before, network, retriable)
+        where = expired_calls(before, network, letters)
         return self._delete_all(where, limit, with_cancellations)
 
     def _delete_all(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
@@ -11,7 +11,7 @@ from peewee import SQL, fn
 
 from flowctl.model.calls.call_events import GATHER
 from flowctl.model.calls.messages import PURGED, REMOVED
-from flowctl.model.cluster.retention import Age
+from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.canvas_tables import CanvasFailureRow
 from flowctl.state.db.database import Repository, reading, writing
@@ -75,7 +75,11 @@ class Retention(Repository):
 
     @reading
     def older(
-        self, kind: str, before: datetime, network: str = "", retriable: Collection[str] = ()
+        self,
+        kind: str,
+        before: datetime,
+        network: str = "",
+        letters: DeadLetterSockets = NO_LETTERS,
     ) -> int:
         """Return how many records would be deleted; see `expired_calls`."""
         table = _TABLES[kind]
@@ -83,37 +87,45 @@ class Retention(Repository):
             return count(self.database, table, *expired_changes(self.database, before, network))
         where = [table.at < before, *(within(table, network=network) if network else [])]
         if table is CallRow:
-            where = expired_calls(before, network, retriable)
+            where = expired_calls(before, network, letters)
         elif table is EventRow:
             where.append(event_may_expire())
         return count(self.database, table, *where)
 
 
-def expired_calls(before: datetime, network: str, retriable: Collection[str]) -> list[Any]:
+def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
-    A failure is kept while its retry needs stored state. `retriable` are the sockets (`network.processor.socket`) whose failed calls may have dead letters.
-    All failed calls of such a run are kept, since those of its canvases have a part of that state.
+    A failure is kept with its dead letter. So are the first call of its run, which has the key, and the other
+    failed calls, which have a part of the state of its canvases.
     """
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
-    if retriable:
-        failed = CallRow.alias("failed")
-        gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
-        needs_state = failed.run_id.in_(gathered)
-        for table in (FiringRow, StreamValueRow, CanvasFailureRow):
-            needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
-        runs = failed.select(failed.run_id).where(
-            SQL(IS_UNFINISHED),
-            failed.status == CallStatus.FAILED,
-            failed.network.concat(".").concat(failed.socket).in_(sorted(retriable)),
-            needs_state,
-        )
-        where.append((CallRow.status != CallStatus.FAILED) | CallRow.run_id.not_in(runs))
+    if letters.possible:
+        is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
+        where.append(is_unneeded | CallRow.run_id.not_in(_runs_with_dead_letters(letters)))
     return [*where, *within(CallRow, network=network)]
+
+
+def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
+    """Return the runs whose failure has a dead letter, or may have one whose retry needs stored state."""
+    failed = CallRow.alias("failed")
+    socket = failed.network.concat(".").concat(failed.socket)
+    gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
+    needs_state = failed.run_id.in_(gathered)
+    for table in (FiringRow, StreamValueRow, CanvasFailureRow):
+        needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
+    # A failure that went over an error plug has outputs instead of a dead letter.
+    has_letter = socket.in_(sorted(letters.seen)) & (failed.outputs == 0)
+    return failed.select(failed.run_id).where(
+        SQL(IS_UNFINISHED),
+        failed.status == CallStatus.FAILED,
+        socket.in_(sorted(letters.possible)),
+        has_letter | needs_state,
+    )
 
 
 def _has_needed_value() -> Any:
