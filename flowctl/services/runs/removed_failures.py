@@ -17,6 +17,9 @@ from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
 
+_Letters = dict[str, list[tuple[Call, Message]]]
+"""Failed calls with their dead letters, by the queue of their socket."""
+
 
 def remove(control: Control, calls: Sequence[Call]) -> int:
     """Delete failed calls with their dead letters; return their number.
@@ -29,12 +32,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     """
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
-    letters: dict[str, list[tuple[Call, Message]]] = {}
-    for (network, name), some in replays.by_socket(control, calls).items():
-        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
-        # In the order of the queue: what is at its front is found at once.
-        found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
-        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
+    letters = _letters_by_queue(control, calls)
     gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
     present, _ = replays.by_removed_socket(control, [call for call in calls if call.id not in gone])
     stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
@@ -43,10 +41,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         replays.refuse_stranded([*stranded.values()])
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
-    for queue, pairs in letters.items():
-        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
-        for call, _ in pairs:
-            backlog.forget_letter(control, dead_queue(queue), call.id)
+    _end_letters(control, letters)
     kept = _cancel_awaited(control, calls)
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
@@ -57,6 +52,44 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
     replays.refuse_stranded([*stranded.values()])
     return gone.total()
+
+
+def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
+    """Delete the dead letters of failed calls, and record these calls as cancelled; return their IDs.
+
+    Raises:
+        TimedOut: the dead letter of one has not reached its queue.
+    """
+    letters = _letters_by_queue(control, calls)
+    if not (chosen := [call for pairs in letters.values() for call, _ in pairs]):
+        return []
+    control.may_write(Right.OPERATE, *{call.network for call in chosen})
+    call_changes.check_locks(control, chosen)
+    for call in chosen:
+        subject = f"call/{call.id}"
+        command = f"flowctl cancel {subject}"
+        call_changes.record(control, "cancel", command, [call], subject, "cancelled")
+    _end_letters(control, letters)
+    ids = sorted(call.id for call in chosen)
+    control.store.traffic.retries.give_up(ids)
+    return ids
+
+
+def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
+    letters: _Letters = {}
+    for (network, name), some in replays.by_socket(control, calls).items():
+        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
+        # In the order of the queue: what is at its front is found at once.
+        found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
+        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
+    return letters
+
+
+def _end_letters(control: Control, letters: _Letters) -> None:
+    for queue, pairs in letters.items():
+        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
+        for call, _ in pairs:
+            backlog.forget_letter(control, dead_queue(queue), call.id)
 
 
 def _cancel_awaited(control: Control, calls: Sequence[Call]) -> set[CallId]:

@@ -20,6 +20,7 @@ from flowctl.services.calls.run_progress import missing_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.records import call_selectors
+from flowctl.services.runs import removed_failures
 from flowctl.text.formatting import first_of, plural
 
 MOST_RUNS = 10_000
@@ -193,7 +194,8 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     tagged = run.tagged or frozenset()
     ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
     elsewhere = {call.id for other in every if other is not run for call in other.calls}
-    ids = []
+    failed = [call for call in run.calls if call.id in tagged and call.status is CallStatus.FAILED]
+    ids = removed_failures.cancel(control, failed) if failed else []
     left = tagged_calls.unrecorded_outputs(run.calls, tagged)
     for id_ in sorted(tagged - ended - elsewhere):
         try:

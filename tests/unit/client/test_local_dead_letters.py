@@ -5,15 +5,16 @@ from contextlib import contextmanager
 import pytest
 
 from flowctl import LocalFlow
+from flowctl.client.values import payload
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
-from flowctl.services.runs import removed_failures
+from flowctl.services.runs import removed_failures, tagged_cancellations
 from tests.unit.client.local_recipes import waiting, write
 from tests.unit.client.test_local_gathers import repair
 
@@ -25,6 +26,7 @@ def price(x):
     assert x != 2 or os.environ.get("REPAIRED")
     return 10 * x
 def prices(xs): yield from map(price, xs)
+def price_of(order): return price(2) + order["id"]
 def total(xs): return sum(map(price, xs))
 def pair(a, b): return [a, b]
 def priced_pair(a, b): return [price(a), b]
@@ -199,7 +201,7 @@ def test_a_run_whose_only_value_failed(start, on_failure, is_done):
 def test_a_failed_gather_keeps_its_values_beyond_the_retention_time(start, monkeypatch):
     with start({"each": "each", "all": "total"}, [gather("wait", "each")]) as flow:
         flow.send("p.each", [1, 2, 3])
-        assert collect(flow) == [("p.all", CallStatus.FAILED)]
+        assert sorted(collect(flow)) == [("p.all", "failed"), ("p.each", "finished")]
         repair(flow, monkeypatch)
         assert flow.results("p.all") == [60]
         assert collect(flow) == []
@@ -224,9 +226,31 @@ def test_a_retry_is_still_late_after_the_retention_time(start, monkeypatch):
         assert not flow._control.store.dump()["event"]
 
 
-def test_failures_that_need_no_state_or_have_no_letter_expire(start):
+def test_a_failure_is_kept_as_long_as_its_dead_letter(start):
     plugs = ["each total gather=p.each on_failure=wait", "total all on=error"]
     with start(SOCKETS | {"total": "total"}, plugs) as flow:
         flow.send("p.each", [1, 2])
         flow.send("p.price", 2)
+        assert collect(flow) == [("p.price", CallStatus.FAILED)]
+        flow._control.broker.purge(replays.dead_queue("n.p.price"))
         assert collect(flow) == []
+
+
+def test_the_key_of_a_run_lasts_as_long_as_its_dead_letter(start, monkeypatch):
+    with start(SOCKETS, ["each price"]) as flow:
+        keyed = SendOptions(key="order-1")
+        flow._send(flow._socket("p.each"), payload([2]), keyed)
+        collect(flow)
+        flow._send(flow._socket("p.each"), payload([3]), keyed)
+        repair(flow, monkeypatch)
+        assert flow.results("p.price") == [20]
+
+
+def test_a_tagged_dead_letter_is_cancelled_alone(start, monkeypatch):
+    sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
+    with start(sockets, ["each same", "same order"]) as flow:
+        flow.send("p.each", [{"id": 1}, {"id": 2}])
+        (gone,) = tagged_cancellations.cancel(flow._control, ("order=1",), only_tagged=True)
+        assert gone.calls == 1
+        repair(flow, monkeypatch)
+        assert flow.results("p.order") == [22]
