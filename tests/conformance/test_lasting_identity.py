@@ -386,6 +386,19 @@ def test_the_move_of_an_ordered_socket_warns(shop: str) -> None:
     )
 
 
+def test_a_renaming_and_its_undo_warn_of_the_order(control: Control, shop: str) -> None:
+    (tasks,) = together(shop).processors
+    ordered = structs.replace(tasks.sockets[0], limit=PartitionLimit(concurrency=1))
+    tasks = structs.replace(tasks, sockets=(ordered, tasks.sockets[1]))
+    apply(control.store, structs.replace(together(shop), processors=(tasks,)))
+    began = control.clock.now()
+    assert renamed_queues.order_warnings(control, began) == []
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    assert renamed_queues.order_warnings(control, began)[0].startswith("calls of bank.pay that")
+    undo.undo(control)
+    assert renamed_queues.order_warnings(control, began)[0].startswith("calls of tasks.pay that")
+
+
 def test_a_move_out_of_a_paused_processor_is_reported(control: Control, shop: str) -> None:
     processors.request(control, f"{shop}/tasks", Desired.PAUSED)
     (warning,) = affected.rule_warnings(control, diff(together(shop), apart(shop)))

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -75,7 +76,9 @@ def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Undo your latest change, or the one with the given ID; later changes are kept."""
     session = session_of(ctx)
     with session.control() as control:
+        began = control.clock.now()
         _show_entries(session, control, service.undo(control, number, force=force), "undone")
+        warn_of_order(session, control, began)
 
 
 @redo_app.command(name="redo", epilog="flowctl redo")
@@ -83,7 +86,9 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Redo the change that was undone last, or the one with the given ID."""
     session = session_of(ctx)
     with session.control() as control:
+        began = control.clock.now()
         _show_entries(session, control, service.redo(control, number, force=force), "done again")
+        warn_of_order(session, control, began)
 
 
 def _show_entries(session: Session, control: Control, entries: list[Entry], done: str) -> None:

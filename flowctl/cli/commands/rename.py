@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from datetime import datetime
 from typing import Annotated
 
 import typer
@@ -17,7 +17,8 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.access import accounts
 from flowctl.services.cluster import health
-from flowctl.services.networks import renaming
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues, renaming
 
 app = command_app(cls=KindGroup)
 
@@ -45,10 +46,11 @@ def processor(
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
+        began = control.clock.now()
         network = renaming.rename_processor(control, name, new)
         message = f"processor {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
-        _warn(session, renaming.order_warnings(control, network, new))
+        warn_of_order(session, control, began)
         if wait:
             await_network(session, control, network, since, limit)
 
@@ -74,10 +76,11 @@ def network(
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
+        began = control.clock.now()
         left = renaming.rename_network(control, name, new)
         message = f"network {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "network", new, message, {"formerly": name})
-        _warn(session, renaming.order_warnings(control, new))
+        warn_of_order(session, control, began)
         if limited := accounts.accounts_limited_to(control, new):
             print_message(session.flags, f"now limited to {new}: {', '.join(limited)}")
         if left:
@@ -86,6 +89,7 @@ def network(
             await_network(session, control, new, since, limit)
 
 
-def _warn(session: Session, notes: Iterable[str]) -> None:
-    for note in notes:
+def warn_of_order(session: Session, control: Control, since: datetime) -> None:
+    """Warn if a renaming or move since a time may have changed the order of calls."""
+    for note in renamed_queues.order_warnings(control, since):
         print_message(session.flags, f"warning: {note}")

@@ -329,6 +329,7 @@ def plan(
     changes = with_edited(changes, spec, edited)
     notes += affected.rule_warnings(control, changes)
     notes += renamed_queues.move_notes(changes)
+    notes += renamed_queues.renaming_notes(changes, spec)
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
     return Plan(

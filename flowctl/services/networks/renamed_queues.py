@@ -14,7 +14,8 @@ from flowctl.errors import PublishFailed, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import Processor, SocketSpec
+from flowctl.model.networks.flow import NetworkSpec, Processor, SocketSpec
+from flowctl.model.networks.name_history import covers
 from flowctl.model.networks.naming import parked_queue
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
@@ -87,12 +88,34 @@ def move_notes(changes: Changes) -> list[str]:
     ]
     added = {change.name: change.after for change in changes.of("socket", "add")}
     specs = {name: added[name] for name in moved.values()}
-    return notes + order_notes(
+    return notes + _order_notes(
         {name: spec for name, spec in specs.items() if isinstance(spec, SocketSpec)}
     )
 
 
-def order_notes(renamed: Mapping[str, SocketSpec]) -> list[str]:
+def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
+    """Return the warning about the order of calls for the processors that changes rename."""
+    renamed = [item for item in spec.processors if item.name in changes.names.values()]
+    return _order_notes(
+        {f"{item.name}.{socket.name}": socket for item in renamed for socket in item.sockets}
+    )
+
+
+def order_warnings(control: Control, since: datetime) -> list[str]:
+    """Return the warning about the order of calls for the renamings and moves since a time."""
+    history = control.store.renaming.history()
+    if not (names := [change.new for change in history.renamings if change.at >= since]):
+        return []
+    return _order_notes(
+        {
+            socket.name: socket.spec
+            for socket in control.store.flows.sockets()
+            if any(covers(name, socket.queue) for name in names)
+        }
+    )
+
+
+def _order_notes(renamed: Mapping[str, SocketSpec]) -> list[str]:
     """Return a warning if sockets that get other queues depend on the order of their messages."""
     if not (names := sorted(name for name, spec in renamed.items() if spec.keeps_order)):
         return []

@@ -73,12 +73,6 @@ def rename_network(control: Control, old: str, new: str) -> str:
     return "; ".join(filter(None, notes))
 
 
-def order_warnings(control: Control, network: str, processor: str = "") -> list[str]:
-    """Return the warnings about the order of calls in a network or processor that was just renamed."""
-    found = control.store.flows.sockets(network, processor)
-    return renamed_queues.order_notes({socket.name: socket.spec for socket in found})
-
-
 def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None:
     """Undo a renaming, or repeat it with `again`; `made` is the entry for this change.
 

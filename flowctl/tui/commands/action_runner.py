@@ -10,7 +10,7 @@ from flowctl.model.cluster.journal import Entry
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.networks import undo
+from flowctl.services.networks import renamed_queues, undo
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
@@ -205,8 +205,9 @@ class ActionRunner:
             return
 
         def job(control: Control) -> str:
-            done = act(control)
-            return "; ".join(f"{entry.action} {' '.join(entry.objects)}" for entry in done)
+            began = control.clock.now()
+            parts = [f"{entry.action} {' '.join(entry.objects)}" for entry in act(control)]
+            return "; ".join([*parts, *renamed_queues.order_warnings(control, began)])
 
         lead = "redone: " if command.startswith("flowctl redo") else "undone: "
         self.carry_out(lambda control: lead + job(control), command)
