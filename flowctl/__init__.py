@@ -14,11 +14,13 @@ if TYPE_CHECKING:
     from flowctl.portable.app import App, Context, Task
     from flowctl.portable.attempts import Fail, Retry
     from flowctl.portable.file_copies import FileCopy
+    from flowctl.portable.tasks.compositions import Composition
 
 __version__ = "0.6.0"
 __all__ = [
     "App",
     "CallFailed",
+    "Composition",
     "Context",
     "Fail",
     "FileCopy",
@@ -40,6 +42,7 @@ __all__ = [
 _PLACES = {
     "App": "flowctl.portable.app",
     "CallFailed": "flowctl.errors",
+    "Composition": "flowctl.portable.tasks.compositions",
     "Context": "flowctl.portable.app",
     "Fail": "flowctl.portable.attempts",
     "FileCopy": "flowctl.portable.file_copies",

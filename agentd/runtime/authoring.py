@@ -5,6 +5,7 @@ It imports nothing from this folder: processes started by multiprocessing load i
 
 from __future__ import annotations
 
+import functools
 import importlib
 import importlib.machinery
 import os
@@ -16,10 +17,12 @@ from typing import Any, NamedTuple, NoReturn
 _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
 """The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
 _REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.django", "flowctl.errors")
+_COMPOSITIONS = "flowctl.portable.tasks.compositions"
 _PORTABLE = {
     **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
     "FileCopy": "flowctl.portable.file_copies",
+    "Composition": _COMPOSITIONS,
 }
 """The module of each public name that works here as it does everywhere."""
 _CLIENT = ("Flow", "Handle", "LocalFlow", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
@@ -79,6 +82,14 @@ class _Client:
     __enter__ = __exit__ = __call__
 
 
+def _compose(name: str, /, *parts: Any, **options: Any) -> Any:
+    """Replace `parallel` and `pipeline`, which work with tasks but not with the sockets of a `Flow`."""
+    compositions = importlib.import_module(_COMPOSITIONS)
+    if compositions.are_of_tasks(parts):
+        return getattr(compositions, name)(*parts, **options)
+    return _Client()
+
+
 class FlowError(Exception):
     """Replaces the base class of flowctl's errors."""
 
@@ -92,6 +103,8 @@ class Unmarked(types.ModuleType):
     def __getattr__(self, name: str) -> Any:
         if name in _PORTABLE:
             return getattr(importlib.import_module(_PORTABLE[name]), name)
+        if name in ("parallel", "pipeline"):
+            return functools.partial(_compose, name)
         if name in _CLIENT + _CANVASES:
             return _Client
         if (self.__name__, name) == ("flowctl.django", "TaskBackend"):

@@ -12,6 +12,8 @@ from .wire import YIELD, Wire
 
 PLAIN = frozenset({type(None), bool, int, float, str, list, dict, tuple})
 """Types of results that need no further inspection."""
+_COMPOSITIONS = "flowctl.portable.tasks.compositions"
+"""Not imported: most functions do not need it."""
 PORTION = 512 << 10
 """Bytes of values that take one credit."""
 _OVERHEAD = 2 << 10
@@ -129,6 +131,8 @@ class Emitter:
                 "result", f"{message}; use `yield`, or remove `stream: true` from the socket"
             )
         routes = self._empty() if self._offered else None
+        if type(result) not in PLAIN and type(result).__module__ == _COMPOSITIONS:
+            return self._compose(result, generator)
         if type(result) not in PLAIN and is_route(result):
             result, routes = result.result, list(result.plugs)
         for name in routes or ():
@@ -137,6 +141,18 @@ class Emitter:
             self._keep_routes(routes)
         content_type, body = write_value(result, self._limit, self._call)
         return Outcome(content_type, body, generator, routes)
+
+    def _compose(self, composition: Any, generator: bool) -> Outcome:
+        """Return the outcome of a function that returns a composition."""
+        from flowctl.portable import sending
+
+        if generator or self._offered.keys() & {"plugs", "routes"}:
+            raise Fault(
+                "result", "a function that yields or chooses plugs cannot return a composition"
+            )
+        sends: Any = sending.dispatcher()
+        outcome: Outcome = sends.compose(composition, self._call)
+        return outcome
 
     def _empty(self) -> list[str] | None:
         self._empty_plugs()

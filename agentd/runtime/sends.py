@@ -10,14 +10,14 @@ from flowctl.portable import sending
 
 from .origins import may_act_for_running_call
 from .running_call import own_call
-from .values import write_json
+from .values import Fault, Outcome, encode, write_json
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
 _READS = ("result", "status", "progress", "done", "call", "trace", "cancel", "stream")
 _NO_WAITING = (
     "a task cannot wait for another call or read its state: its sends take effect when it returns. "
-    "Call the plain function, let the other task send the next step, or connect them with a plug"
+    "Call the plain function, or return a composition: other.s(...).then(next_task)"
 )
 
 
@@ -104,6 +104,27 @@ class Sends(sending.Dispatcher):
         queue = f"{self._place['network']}.{socket}"
         scope = self._key_scopes.get(socket, queue) if key else queue
         return SentCall(sent_id(call["id"], index, scope, key))
+
+    def compose(self, composition: Any, call: dict[str, Any]) -> Outcome:
+        """Return the outcome of a call whose function has returned a `Composition`."""
+        from flowctl.portable.tasks.steps import COMPOSITION, describe, steps_of
+
+        if not hasattr(composition, "tree"):
+            raise Fault("result", "the result is a chain without its arguments; add .s(...)")
+        if (count := sum(1 for _ in steps_of(composition.tree))) > MOST_SENDS:
+            raise Fault(
+                "TooLarge",
+                f"the composition has {count:,} steps, the limit is {MOST_SENDS:,}; "
+                "map batches of values to a task that maps their items",
+            )
+        described = describe(
+            composition.tree,
+            lambda step: self._socket(step.target),
+            lambda step: write_json(step.value, call),
+        )
+        if len(body := encode(described).encode()) > MOST_BYTES:
+            raise Fault("TooLarge", f"the composition has more than {MOST_BYTES >> 20} MiB")
+        return Outcome(COMPOSITION, body)
 
     def call(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""

@@ -12,6 +12,7 @@ from flowctl.portable.converters import unknown_fields
 from flowctl.portable.hooks import run_task
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.portable.signatures import Signature, arguments_of, by_position, schema_of
+from flowctl.portable.tasks.compositions import Composition
 
 from .authoring import Route
 from .outputs import PLAIN, is_route
@@ -118,6 +119,8 @@ def dump_result(converter: Converter, value: Any) -> Any:
     """Return a result as JSON values; bytes that are the whole result stay bytes."""
     if type(value) not in PLAIN and is_route(value):
         return Route(dump_result(converter, value.result), value.plugs)
+    if isinstance(value, Composition):
+        return value
     try:
         if isinstance(value, _BINARY) and converter.name in ("Any", *_BYTES):
             return value

@@ -15,15 +15,18 @@ from typing import Any, Self, TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
 from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
+from flowctl.client.tasks import converters_of
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import RESULT_PLUG
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
@@ -33,8 +36,11 @@ from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, So
 from flowctl.model.states import CallStatus
 from flowctl.portable import sending
 from flowctl.portable.app import App, Task
+from flowctl.portable.scalar_types import Converter
+from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
+from flowctl.portable.tasks.compositions import Composition
 from flowctl.recipe.load.embedding import entry
-from flowctl.services.calls import approvals, calls, outcomes
+from flowctl.services.calls import approvals, calls, canvases, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
@@ -199,19 +205,20 @@ class LocalFlow:
             for values in calls_sent
         ]
 
-    def approvals(self, socket: str) -> list[Approval]:
+    def approvals(self, socket: DeclaredApproval[Any] | str) -> list[Approval]:
         """Return the calls that wait for a decision at an approval; what follows one runs at once."""
         return approvals_of(
             self._session,
             self._socket(socket),
             _ALL,
-            lambda pending: _LocalHandle(self, pending, None),
+            lambda pending: _LocalHandle(self, pending),
         )
 
     def results(self, task: Task[..., R] | str) -> list[R]:
         """Return the results of a task or socket, oldest first."""
         socket = self._socket(task)
-        ids = [call.id for call in self._calls(CallStatus.FINISHED, socket.network, socket.name)]
+        finished = self._calls(CallStatus.FINISHED, socket.network, socket.name)
+        ids = [call.id for call in finished if call.plug != RESULT_PLUG]
         answers = outcomes.outcomes(self._control, ids)
         results = [result for id_ in ids if (result := answers[id_].result)]
         keeps_marks = not isinstance(task, str)
@@ -239,7 +246,7 @@ class LocalFlow:
             with self._with_cause():
                 calls.refuse_failed(call)
 
-    def _socket(self, task: Task[..., Any] | str) -> Socket:
+    def _socket(self, task: Task[..., Any] | DeclaredApproval[Any] | str) -> Socket:
         if isinstance(task, str):
             return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
@@ -277,7 +284,24 @@ class LocalFlow:
             assert self._queue.sent is not None
             self._queue.sent += [Outgoing(queue=socket.queue, message=message) for message in made]
             self._run()
-        return _LocalHandle(self, to_pending_call(socket, [message.id for message in made]), task)
+        pending = to_pending_call(socket, [message.id for message in made])
+        return _LocalHandle(self, pending, *(converters_of(task) if task else ()))
+
+    def _send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+        with self._lock:
+            self.load(app := app_of(composition))
+            composed = canvas_of(self._control, composition, self._socket)
+            begun = canvases.prepare(
+                self._control,
+                composed.program,
+                [payload(None)],
+                SendOptions(key=key),
+                network=app.name,
+                values=composed.values,
+            )
+            canvases.start(self._control, begun)
+            self._run()
+        return _LocalHandle(self, PendingCall(begun.ids(), expects_reply=False), composition.result)
 
     def _run(self, until: float = 0.0) -> None:
         """Run what is due now, or until the clock has skipped so many seconds."""
@@ -323,8 +347,7 @@ class LocalFlow:
 class _LocalHandle(Handle[Any]):
     """Waits by moving the clock."""
 
-    def __init__(self, flow: LocalFlow, pending: PendingCall, task: Task[..., Any] | None) -> None:
-        converters = (task.signature.result, task.signature.yields) if task else ()
+    def __init__(self, flow: LocalFlow, pending: PendingCall, *converters: Converter) -> None:
         super().__init__(flow._session, pending, None, *converters)
         self._flow = flow
 
@@ -370,8 +393,11 @@ class _Dispatcher(sending.Dispatcher):
         value = arguments(request.arguments)
         return flow._send(flow._socket(task), value, options, task)
 
+    def send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+        return self._flow._send_composition(composition, key)
+
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
-        return _LocalHandle(self._flow, recorded_call(call_id), task)
+        return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
 
 
 def _for_test(spec: ProcessorSpec) -> ProcessorSpec:

@@ -19,7 +19,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeAlias, TypeVar, overload
 
 from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
@@ -31,11 +31,18 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.calls.messages import ObjectPayload, SendOptions
 from flowctl.model.calls.values import JSON
+from flowctl.portable.tasks import compositions
+from flowctl.portable.tasks.compositions import Chain, Composable, Composition
 
 if TYPE_CHECKING:
     from flowctl.client.session import ClientSession
 
 ERRORS = ("stop", "keep")
+P = ParamSpec("P")
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
 
 
 class PatternPart(ABC):
@@ -214,11 +221,18 @@ class Pattern(PatternPart):
 Parts: TypeAlias = PatternPart | Sequence[PatternPart]
 
 
-def pipeline(*steps: Parts) -> Pattern:
+@overload
+def pipeline(*steps: Parts) -> Pattern: ...
+@overload
+def pipeline(first: Composable[P, Any], /, *steps: Composable[Any, Any]) -> Chain[P, Any]: ...
+def pipeline(*steps: Any) -> Any:
     """Run steps one after the other, each with the result of the previous one.
 
-    The result is that of the last step; an empty pipeline returns its input.
+    The result is that of the last step; an empty pipeline returns its input. For tasks, prefer `first | second`,
+    whose types are checked.
     """
+    if compositions.are_of_tasks(steps):
+        return compositions.pipeline(*steps)
     made = _parts(steps)
     nodes = tuple(pattern.node for pattern in made)
     return Pattern(Pipeline(steps=nodes), _session(made), f"pipeline({_format_parts(made)})", made)
@@ -230,12 +244,35 @@ def join_patterns(first: PatternPart, then: PatternPart) -> Pattern:
     return pipeline(*(step for side in sides for step in side.chain or (side,)))
 
 
-def parallel(*branches: Parts, errors: str = "stop") -> Pattern:
+@overload
+def parallel(*branches: Parts, errors: str = "stop") -> Pattern: ...
+@overload
+def parallel(a: Composition[A], b: Composition[B], /) -> Composition[tuple[A, B]]: ...
+@overload
+def parallel(
+    a: Composition[A], b: Composition[B], c: Composition[C], /
+) -> Composition[tuple[A, B, C]]: ...
+@overload
+def parallel(
+    a: Composition[A], b: Composition[B], c: Composition[C], d: Composition[D], /
+) -> Composition[tuple[A, B, C, D]]: ...
+@overload
+def parallel(*branches: Composition[A]) -> Composition[tuple[A, ...]]: ...
+@overload
+def parallel(branches: Sequence[Composition[A]], /) -> Composition[list[A]]: ...
+@overload
+def parallel(first: Composable[P, A], /, *others: Composable[P, A]) -> Chain[P, list[A]]: ...
+def parallel(*branches: Any, errors: str = "stop") -> Any:
     """Run branches in parallel with the same input; the result is the list of their results, in order.
 
     If a branch fails, the canvas fails (`errors="stop"`), or the list contains the failure as a dictionary
     with `type`, `message` and `traceback` (`errors="keep"`).
+
+    Branches may also be tasks, or compositions with their own arguments. The result of
+    `parallel(stock.s(1), price.s(2))` is a tuple.
     """
+    if compositions.are_of_tasks(branches):
+        return compositions.parallel(*branches, errors=errors)
     made = _parts(branches)
     node = Parallel(branches=tuple(pattern.node for pattern in made), keep=_keeps(errors))
     return Pattern(node, _session(made), f"parallel({_format_parts(made)}{_format_errors(errors)})")

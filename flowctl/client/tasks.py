@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import atexit
+from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from flowctl.client.durations import options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import arguments
+from flowctl.client.values import arguments, payload
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.forking import Lock
+from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.app import App, Task
 from flowctl.portable.scalar_types import Converter
 from flowctl.portable.sending import Dispatcher, Request
+from flowctl.portable.tasks.compositions import Composition
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 
@@ -36,7 +40,37 @@ class ClusterDispatcher(Dispatcher):
         with within(timeout_seconds(request.timeout)):
             record = _find(session, task)
             ids = calls.send(session.control, record, [arguments(request.arguments)], options)
-        return Handle(session, to_pending_call(record, ids), record, *_converters(task))
+        return Handle(session, to_pending_call(record, ids), record, *converters_of(task))
+
+    def send_many(self, requests: Sequence[Request]) -> list[Handle[Any]]:
+        """Send calls of one task with the same options; all are durable when this returns."""
+        first = requests[0]
+        session = self._session(first.task.app)
+        payloads = [arguments(request.arguments) for request in requests]
+        with within(timeout_seconds(first.timeout)):
+            record = _find(session, first.task)
+            ids = calls.send(session.control, record, payloads, options_of(first))
+        converters = converters_of(first.task)
+        return [Handle(session, to_pending_call(record, [id_]), record, *converters) for id_ in ids]
+
+    def send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+        """Send a composition as a canvas; it is durable when this returns."""
+        from flowctl.client.compositions import app_of, canvas_of  # their imports take time
+
+        session = self._session(app_of(composition))
+        composed = canvas_of(session.control, composition, partial(_find, session))
+        (pending,) = session.requester.send_canvases(
+            composed.program,
+            [payload(None)],
+            SendOptions(key=key),
+            network=session.settings.network,
+            values=composed.values,
+        )
+        return Handle(session, pending, None, composition.result)
+
+    async def asend_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+        """Do the same as `send_composition`, in a thread."""
+        return await in_thread(self.send_composition, composition, key)
 
     def call(self, request: Request) -> Any:
         """Send a call that requests a reply, and return its result."""
@@ -68,7 +102,7 @@ class ClusterDispatcher(Dispatcher):
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         """Return the handle of a call by its ID."""
-        return Handle(self._session(task.app), recorded_call(call_id), None, *_converters(task))
+        return Handle(self._session(task.app), recorded_call(call_id), None, *converters_of(task))
 
     def django_tasks(self) -> Any:
         """Return the connection for `django.tasks`."""
@@ -92,7 +126,7 @@ class ClusterDispatcher(Dispatcher):
         requester, payloads = session.requester, [arguments(request.arguments)]
         will_wait = may_block or requester.is_idle
         pending = requester.send(record, payloads, options_of(request), will_wait=will_wait)
-        return Handle(session, pending, record, *_converters(task))
+        return Handle(session, pending, record, *converters_of(task))
 
     def _session(self, app: App) -> ClientSession:
         if session := self._sessions.get(app):
@@ -107,7 +141,8 @@ class ClusterDispatcher(Dispatcher):
             return self._sessions[app]
 
 
-def _converters(task: Task[..., Any]) -> tuple[Converter, Converter]:
+def converters_of(task: Task[..., Any]) -> tuple[Converter, Converter]:
+    """Return the converters of the result and of the yielded values of a task."""
     return task.signature.result, task.signature.yields
 
 

@@ -106,7 +106,7 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
 
 def complete_list(program: Node, path: Path, bodies: Sequence[bytes]) -> Iterator[Move]:
     """Yield the moves that follow when the list of a pattern is full."""
-    node, value = at(program, path), Value(_list(bodies))
+    node, value = at(program, path), Value(_list(filter(None, bodies)))
     if isinstance(node, Funnel):
         return _follow(program, ((*path, len(node.branches)), value, False))
     return _follow(program, (path, value, True))
@@ -146,6 +146,8 @@ def _down(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterat
 
 def _send(program: Node, path: Path, step: Step, value: Value) -> Move:
     keep = tolerant_pattern(program, path) is not None
+    if step.content_type:
+        return Send(path, step, Value(step.args.encode(), step.content_type), keep)
     if not step.args and not step.named:
         return Send(path, step, value, keep)
     given = b"null" if step.args else as_json(value)
@@ -207,7 +209,9 @@ def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     tolerant = tolerant_pattern(program, path)
     if tolerant is None:
         return Break(path, failure)
-    return Arrive(tolerant, path[len(tolerant)], Value(msgspec.json.encode(failure)))
+    node = at(program, tolerant)
+    body = b"" if isinstance(node, Parallel) and node.omit else msgspec.json.encode(failure)
+    return Arrive(tolerant, path[len(tolerant)], Value(body))
 
 
 def _list(bodies: Iterable[bytes]) -> bytes:

@@ -12,6 +12,7 @@ from msgspec import json, structs
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.canvas import (
     FAILURE,
+    RESULT_PLUG,
     Canvas,
     Path,
     Pointer,
@@ -146,6 +147,7 @@ class CanvasChanges:
             message = canvas.message().child(
                 call_id,
                 value,
+                plug=RESULT_PLUG if canvas.is_returned else "",
                 hops=canvas.hops + 1,
                 gathers=canvas.gathers,
                 canvas=canvas.outer,

@@ -9,24 +9,28 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
 
 from flowctl.portable import sending
-from flowctl.portable.conversion import ANY
+from flowctl.portable.conversion import ANY, list_of
 from flowctl.portable.hooks import Hooks
-from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.portable.signatures import Signature
 from flowctl.portable.tags import add_tags
+from flowctl.portable.tasks.approvals import PROCESSOR, Approval
+from flowctl.portable.tasks.compositions import Composable, Composition
+from flowctl.portable.tasks.steps import ARGUMENTS, Step
 
 if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
 
     from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
     from flowctl.client.handles import Handle
+    from flowctl.portable.tasks.compositions import SingleReceiver
 
     P = ParamSpec("P")
 else:
@@ -34,6 +38,7 @@ else:
 
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
 R = TypeVar("R")
+T = TypeVar("T")
 Hook = TypeVar("Hook", bound=Callable[[], object])
 CallHook = TypeVar("CallHook", bound=Callable[["Context"], object])
 
@@ -68,7 +73,7 @@ class Context:
         self.emit("data", ANY.dump(value))
 
 
-class Sender(Generic[P, R]):
+class Sender(Composable[P, R]):
     """Sends calls of a task, with options. Wrong arguments raise `TypeError`, and nothing is sent."""
 
     def __init__(self, task: Task[Any, Any], options: dict[str, Any]) -> None:
@@ -111,6 +116,12 @@ class Sender(Generic[P, R]):
         """Send a call without waiting for it. It is durable when this returns."""
         return sending.dispatcher().send(self._request(args, kwargs))  # type: ignore[no-any-return]
 
+    def send_many(self: SingleReceiver[T, R], values: Iterable[T]) -> list[Handle[R]]:
+        """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
+        sender: Any = self
+        requests = [sender._request((value,), {}) for value in values]  # noqa: SLF001
+        return sending.dispatcher().send_many(requests) if requests else []
+
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Send a call, wait, and return its result; raises `CallFailed` or `TimedOut`."""
         return sending.dispatcher().call(self._request(args, kwargs))  # type: ignore[no-any-return]
@@ -134,6 +145,30 @@ class Sender(Generic[P, R]):
         handle = await sending.dispatcher().asend_stream(request)
         async for value in handle.astream(request.timeout):
             yield value
+
+    def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
+        """Return a call with these arguments as a step of a composition, without sending it."""
+        return self._as_step(self._request(args, kwargs).arguments, ARGUMENTS)
+
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
+        """Return a call whose first argument is the result of an earlier step."""
+        try:
+            return self._as_step(self._task.signature.dump_rest(args, kwargs))
+        except Mismatch as error:
+            raise TypeError(f"{self._task.name}(): {error}") from None
+
+    @property
+    def outline(self) -> tuple[Converter, App]:
+        """The converter of its result as a step, where a generator has the list of its values; and its app."""
+        signature = self._task.signature
+        result = list_of(signature.yields) if signature.is_generator else signature.result
+        return result, self._task.app
+
+    def _as_step(self, arguments: dict[str, Any], content_type: str = "") -> Composition[R]:
+        if self._options:
+            name = next(iter(self._options))
+            raise TypeError(f"{self._task.name}(): a step cannot have options such as `{name}`")
+        return Composition(Step(self._task, arguments, content_type), *self.outline)
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task
@@ -204,19 +239,37 @@ if TYPE_CHECKING:
             """Return the coroutine of the function."""
             ...
 
+    _Awaited = Coroutine[Any, Any, R]
+    _WithContext = Callable[Concatenate[Context, P], R]
+
+    # mypy needs the overloads for a plain `Composition`, although the unions include it.
     class _Decorator(Protocol):
         @overload
-        def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> AsyncTask[P, R]: ...
+        def __call__(
+            self, function: Callable[P, _Awaited[Composition[R]]], /
+        ) -> AsyncTask[P, R]: ...
         @overload
-        def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+        def __call__(
+            self, function: Callable[P, _Awaited[Composition[R] | R]], /
+        ) -> AsyncTask[P, R]: ...
+        @overload
+        def __call__(self, function: Callable[P, Composition[R]], /) -> Task[P, R]: ...
+        @overload
+        def __call__(self, function: Callable[P, Composition[R] | R], /) -> Task[P, R]: ...
 
     class _ContextDecorator(Protocol):
         @overload
         def __call__(
-            self, function: Callable[Concatenate[Context, P], Coroutine[Any, Any, R]], /
+            self, function: _WithContext[P, _Awaited[Composition[R]]], /
         ) -> AsyncTask[P, R]: ...
         @overload
-        def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+        def __call__(
+            self, function: _WithContext[P, _Awaited[Composition[R] | R]], /
+        ) -> AsyncTask[P, R]: ...
+        @overload
+        def __call__(self, function: _WithContext[P, Composition[R]], /) -> Task[P, R]: ...
+        @overload
+        def __call__(self, function: _WithContext[P, Composition[R] | R], /) -> Task[P, R]: ...
 
 
 class App:
@@ -261,9 +314,13 @@ class App:
         return f"App({self.name!r})"
 
     @overload
-    def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> AsyncTask[P, R]: ...
+    def task(self, function: Callable[P, _Awaited[Composition[R]]], /) -> AsyncTask[P, R]: ...
     @overload
-    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def task(self, function: Callable[P, _Awaited[Composition[R] | R]], /) -> AsyncTask[P, R]: ...
+    @overload
+    def task(self, function: Callable[P, Composition[R]], /) -> Task[P, R]: ...
+    @overload
+    def task(self, function: Callable[P, Composition[R] | R], /) -> Task[P, R]: ...
     @overload
     def task(
         self,
@@ -329,19 +386,41 @@ class App:
 
         return declare if function is None else declare(function)
 
+    def approval(
+        self,
+        name: str,
+        annotation: type[T],
+        /,
+        *,
+        timeout: str | float | timedelta | None = None,
+        link: str = "",
+    ) -> Approval[T]:
+        """Declare a step at which a person approves or rejects a value of this type.
+
+        Without a decision within `timeout`, its call fails. `link` is the address of the HTTP API, for links
+        that decide.
+        """
+        keys = {"timeout": timeout, "link": link}
+        processor = self.processors.setdefault(PROCESSOR, {})
+        processor.setdefault("type", "approval")
+        sockets = processor.setdefault("sockets", {})
+        sockets[name] = {key: value for key, value in keys.items() if value}
+        return Approval(self, name, annotation)
+
     def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
         """Set the recipe keys of a processor: one that tasks name, or another, such as a gate or a pipeline."""
         self.processors.setdefault(name, {}).update(options)
 
     def plug(
         self,
-        source: Task[..., Any] | str,
-        target: Task[..., Any] | str,
+        source: Task[..., Any] | Approval[Any] | str,
+        target: Task[..., Any] | Approval[Any] | str,
         /,
         **options: Unpack[PlugOptions],
     ) -> None:
         """Forward the results of a task or socket (with `on="error"` its failures) to another."""
-        self.plugs.append((source, target, dict(options)))
+        ends = [end.socket if isinstance(end, Approval) else end for end in (source, target)]
+        self.plugs.append((ends[0], ends[1], dict(options)))
 
     def before_import(self, hook: Hook, /) -> Hook:
         """Run a function before `apply` or an executor imports the other modules with tasks."""

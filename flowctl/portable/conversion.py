@@ -105,7 +105,7 @@ class _Compiler:
         if origin in UNIONS:
             return _union(parts)
         if origin is tuple and parts:
-            return _tuple(parts)
+            return tuple_of(parts)
         if origin in _LISTS:
             return _list(_LISTS[origin], *(parts or [ANY]))
         if origin in _MAPPINGS:
@@ -226,13 +226,19 @@ def _list(cls: type, item: Converter) -> Converter:
     return Converter(name, dump, load, lambda defs: {"type": "array", "items": item.schema(defs)})
 
 
+def list_of(item: Converter) -> Converter:
+    """Return the converter of a list of such items."""
+    return _list(list, item)
+
+
 def _has_items(value: Any) -> bool:
     """Return whether a value consists of what a loop over it yields, unlike a text, a mapping or a table."""
     is_single = isinstance(value, (str, bytes, bytearray, abc.Mapping)) or hasattr(value, "columns")
     return isinstance(value, abc.Collection) and not is_single
 
 
-def _tuple(parts: list[Converter]) -> Converter:
+def tuple_of(parts: list[Converter]) -> Converter:
+    """Return the converter of a tuple with these items."""
     name, size = f"tuple[{', '.join(part.name for part in parts)}]", len(parts)
 
     def convert(steps: list[Any], value: Any) -> list[Any]:

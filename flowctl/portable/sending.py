@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, NamedTuple, NoReturn
@@ -48,6 +48,25 @@ class Dispatcher(ABC):
     @abstractmethod
     def send(self, request: Request) -> Any:
         """Send a call, and return an object like `Handle`."""
+
+    def send_many(self, requests: Sequence[Request]) -> list[Any]:
+        """Send calls of one task with the same options; each has its position in the key."""
+        return [
+            self.send(request._replace(key=f"{request.key}#{index}"))
+            if request.key and index
+            else self.send(request)
+            for index, request in enumerate(requests)
+        ]
+
+    def send_composition(self, composition: Any, key: str) -> Any:
+        """Send a `Composition`, and return an object like `Handle`."""
+        raise RuntimeError(
+            "a composition cannot be sent from here; a task returns it instead, and gets its result"
+        )
+
+    async def asend_composition(self, composition: Any, key: str) -> Any:
+        """Do the same as `send_composition`; a dispatcher that blocks replaces this."""
+        return self.send_composition(composition, key)
 
     def handle(self, task: Any, call_id: str) -> Any:
         """Return the handle of an earlier call of a task."""

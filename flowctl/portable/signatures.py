@@ -17,6 +17,7 @@ from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.definitions import inline_root
 from flowctl.portable.converters.record_types import check_names, convert_each, hints
 from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.unset_marks import UNSET
 
 if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
@@ -85,9 +86,13 @@ class Signature:
         self._dumps, self._loads = self._steps("dump"), self._steps("load")
         self.yields: Converter = ANY
         self.result = self._of_result(found.return_annotation, inner)
+        self.is_generator = inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
 
     def dump(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the arguments of a call as a JSON object; defaults are left to the receiver."""
+        return self._convert(self._by_name(args, kwargs), self._dumps)
+
+    def _by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         values = {item.name: value for item, value in zip(self._placed, args)}
         if len(args) > len(values):
             if not self._rest:
@@ -97,7 +102,26 @@ class Signature:
         for name in kwargs:
             if name in values or name == self._rest:
                 raise Mismatch(f'more than one value for the argument "{name}"')
-        return self._convert({**values, **kwargs}, self._dumps)
+        return {**values, **kwargs}
+
+    def dump_rest(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return the same for a call whose first argument is not known yet; a function without any ignores it."""
+        if not self.parameters:
+            return self.dump(args, kwargs)
+        first = self.parameters[0].name
+        if first in (self._rest, self._others):
+            raise Mismatch("the result of the previous step needs a named first parameter")
+        if first in kwargs:
+            raise Mismatch(f'the argument "{first}" is the result of the previous step')
+        steps = self._dumps.copy()
+        steps[first] = lambda _value: None
+        if self._placed:
+            values = self._by_name((None, *args), kwargs)
+        else:
+            values = self._by_name(args, {**kwargs, first: None})
+        return {
+            name: value for name, value in self._convert(values, steps).items() if name != first
+        }
 
     def load(self, values: dict[str, Any], **offered: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and the keyword arguments for a JSON object of arguments."""
@@ -146,7 +170,7 @@ class Signature:
             hint = self._evaluate(annotation)
             if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
                 never = getattr(hint, "_name", "") in ("NoReturn", "Never")
-                return ANY if never else converter(hint)
+                return ANY if never else converter(_final_result(hint))
             parts = typing.get_args(hint) if typing.get_origin(hint) in _STREAMS else ()
             self.yields = converter(parts[0]) if parts else ANY
             return converter(parts[2]) if parts[2:] else ANY
@@ -159,6 +183,20 @@ class Signature:
         holder = types.SimpleNamespace(__annotations__={"value": annotation})
         hint = hints(holder, self._names)["value"]
         return _item_of(hint) if self._is_batch else hint
+
+
+def _final_result(hint: Any) -> Any:
+    """Return the type of a result with the result of each composition in its place."""
+    members = _members(hint)
+    if not any((typing.get_origin(member) or member) is Composition for member in members):
+        return hint
+    results = [
+        (typing.get_args(member) or (Any,))[0]
+        if (typing.get_origin(member) or member) is Composition
+        else member
+        for member in members
+    ]
+    return typing.Union[tuple(results)]
 
 
 def _item_of(hint: Any) -> Any:

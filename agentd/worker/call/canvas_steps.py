@@ -18,12 +18,15 @@ from msgspec import structs
 
 from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.compositions import launch_composition
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl import decoding
+from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import (
     BOUND,
     COMPLETE,
     FAILURE,
+    RESULT_PLUG,
     START,
     Canvas,
     Launch,
@@ -39,6 +42,7 @@ from flowctl.model.networks.collectors import NO_COLLECTORS
 from flowctl.model.networks.flow import Argument
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.portable.tasks.steps import COMPOSITION
 from flowctl.recipe.syntax.expression import read
 
 NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
@@ -50,17 +54,16 @@ def finish_call(
     """Return what is committed for a call that ended, whether it is part of a canvas or not."""
     finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
+    if message.plug == RESULT_PLUG:  # no function has run, so statistics must not count it
+        finished.call = structs.replace(finished.call, started_at=None, duration=None)
     return finished
 
 
 def _finish(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
-    if route.processor.spec.canvas and outcome.failure is None:
-        if route.socket.spec.name == START:
-            return _launch(route, message, outcome, received_at)
-        if message.content_type == FAILURE:
-            return _fail_canvas(route, message, received_at)
+    if outcome.failure is None and (own := _start_or_fail(route, message, outcome, received_at)):
+        return own
     if not message.canvas:
         return _track_keyed(
             routing.route_outcome(route, message, outcome, received_at, jitter), message
@@ -71,6 +74,23 @@ def _finish(
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
     finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
     return _step(finished, message, outcome.input)
+
+
+def _start_or_fail(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished | None:
+    """Return the commit of a call that starts a canvas, or that brings the failure of one; else None."""
+    is_canvas = route.processor.spec.canvas
+    if is_canvas and route.socket.spec.name == START:
+        return _launch(route, message, outcome, received_at)
+    if message.content_type == FAILURE and (is_canvas or message.plug == RESULT_PLUG):
+        return _fail_canvas(route, message, received_at)
+    if outcome.result.content_type == COMPOSITION:
+        try:
+            return launch_composition(route, message, outcome, received_at)
+        except InvalidInput as error:
+            outcome.failure = Failure(type="send", message=error.message)
+    return None
 
 
 def reject(

@@ -182,7 +182,7 @@ def route_outcome(
     try:
         finished = _route(route, message, outcome, received_at, jitter)
         if outcome.sends:
-            _add_sends(finished, route, message, outcome)
+            add_sends(finished, route, message, outcome)
         if finished.outgoing and (outcome.failure is None or outcome.sends or outcome.retry):
             for outgoing in finished.outgoing:
                 check_size(outgoing.message)
@@ -217,7 +217,7 @@ def _route(
     return _route_retry(route, message, outcome, received_at, delay)
 
 
-def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
+def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
     """Add the calls that the function sent to a commit; raises NoTarget."""
     found = sent_calls(
         message, outcome.sends, route.network, route.queues, outcome.finished_at, names=route.names

@@ -129,6 +129,11 @@ def next_input(
     )
 
 
+def socket_of_step(name: str, network: str, queues: Mapping[str, str], names: SocketNames) -> str:
+    """Return the present name of a socket that a composition calls; raises NoTarget."""
+    return names.present.get(name) or _target(Send(name, "", 0.0, ""), network, queues)
+
+
 def _target(send: Send, network: str, queues: Mapping[str, str]) -> str:
     """Return the socket that receives a send."""
     socket = receiver_of(send.socket, queues) if send.task_id else send.socket

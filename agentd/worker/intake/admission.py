@@ -31,13 +31,14 @@ from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
-from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.canvas import BOUND, RESULT_PLUG
 from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.tags import TagRow, paths_checksum
 from flowctl.model.calls.tickets import ABSENT
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
@@ -85,6 +86,18 @@ def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
     cancellations = admission.cancellations
     is_cancelled = cancellations.ids and cancellations.covers(call.message)
     return admission.fail(CANCELLED) if is_cancelled else None
+
+
+def pass_on_result(call: ActiveCall, admission: Admission) -> Decision | None:
+    """End a message with the outcome of a composition: it is no input, so no rule of its socket applies."""
+    if call.message.plug != RESULT_PLUG:
+        return None
+    if call.state is _RECEIVED and call.may_be_duplicate:
+        return Action.LOOK_UP
+    now = admission.clock.now()
+    return CallEnd(
+        now, now, duration=0.0, result=Value(call.message.body, call.message.content_type)
+    )
 
 
 def refuse_without_time(call: ActiveCall, _admission: Admission) -> Decision | None:
@@ -214,6 +227,7 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
 ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
     end_cancelled,
+    pass_on_result,
     refuse_without_time,
     join_value,
     skip_absent,
@@ -422,7 +436,8 @@ class Admission:
             message, paths = call.message, self._tag_paths.get(call.route.socket.name, 0)
             # A message that is sent again may have an edited input.
             is_missing = message.tags or (paths and (message.tagged != paths or message.again))
-            if is_missing and call.state in _ARRIVING and call.place is None:
+            is_input = call.place is None and message.plug != RESULT_PLUG
+            if is_missing and is_input and call.state in _ARRIVING:
                 found.append((call, arriving_tags(call, self.arguments(call))))
         return found
 
@@ -434,6 +449,8 @@ class Admission:
             decisions.add(call, Action.SKIP)
         elif call.state is CallState.JOINING and (held := hold_for_partition(call, self)):
             decisions.add(call, held)
+        elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
+            decisions.add(call, outcome)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):
             call.move(_WAITING)
             self.waiting.append(call)

@@ -35,6 +35,8 @@ FAILURE = "application/x-flowctl-failure+json"
 """Content type of a message that reports the failure of a canvas in a recipe."""
 START, COMPLETE = "start", "complete"
 """The sockets of a processor that is a canvas: one receives the input, the other forwards the result."""
+RESULT_PLUG = "(result)"
+"""The `plug` of a message that brings the outcome of a composition to the task that returned it, for its plugs."""
 DEEPEST = 200
 """Maximum nesting of patterns."""
 
@@ -84,6 +86,8 @@ class Step(Struct, frozen=True, kw_only=True, tag_field="node", tag="step"):
     """JSON list of positional arguments that replace the input."""
     named: str = ""
     """JSON object of keyword arguments, which are combined with the input."""
+    content_type: str = ""
+    """If set, `args` is the whole body of the message, of this type."""
 
 
 class Pipeline(Struct, frozen=True, kw_only=True, tag_field="node", tag="pipeline"):
@@ -98,6 +102,8 @@ class Parallel(Struct, frozen=True, kw_only=True, tag_field="node", tag="paralle
     branches: tuple[Node, ...]
     keep: bool = False
     """Whether a failure becomes the result of its branch, instead of failing the canvas."""
+    omit: bool = False
+    """With `keep`: whether the list lacks such a failure."""
 
 
 class Funnel(Struct, frozen=True, kw_only=True, tag_field="node", tag="funnel"):
@@ -117,6 +123,14 @@ class Segment(Struct, frozen=True, kw_only=True, tag_field="node", tag="segment"
 
 
 Node = Union[Step, Pipeline, Parallel, Funnel, Segment]  # noqa: UP007 - msgspec resolves it by name
+
+
+class Composed(Struct, frozen=True):
+    """A composition of tasks; see `flowctl.portable.tasks.steps.describe`."""
+
+    program: Node
+    values: tuple[dict[str, str], ...] = ()
+    """References to the stored values in its arguments, which are quoted, so that no search finds them there."""
 
 
 class Pointer(Struct, frozen=True):
@@ -197,6 +211,10 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     """The recipient of a reply with the outcome."""
     gathers: tuple[Gather, ...] = ()
     hops: int = 0
+    is_returned: bool = False
+    """Whether the function of its call has returned it, as a composition."""
+    values: tuple[dict[str, str], ...] = ()
+    """See `Composed.values`."""
 
     def message(self, path: Path = ()) -> Message:
         """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""

@@ -113,7 +113,8 @@ class Known(Struct, frozen=True, kw_only=True):
         """Return whether attempt number `attempt` has ended and must not run again."""
         if self.status is CallStatus.RETRYING:
             return self.attempt >= attempt
-        return self.status in TERMINAL or self.attempt > attempt
+        has_launched = self.status is CallStatus.WAITING
+        return self.status in TERMINAL or has_launched or self.attempt > attempt
 
     def runs(self, attempt: int) -> bool:
         """Return whether attempt number `attempt` is recorded as running."""

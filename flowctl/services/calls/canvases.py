@@ -108,8 +108,11 @@ def prepare(
     network: str = "",
     first: int = 0,
     expects_reply: bool = False,
+    values: Sequence[dict[str, str]] = (),
 ) -> Begun:
     """Return a canvas for each payload; with `expects_reply`, the outcomes are sent to this process.
+
+    For `values`, see `Composed`.
 
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
@@ -134,6 +137,7 @@ def prepare(
             program=program,
             name=name,
             reply_to=reply_to,
+            values=tuple(values),
             **attributes,
         )
         for id_ in ids

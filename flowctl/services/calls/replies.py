@@ -341,6 +341,7 @@ class Requester(ProcessBound):
         options: SendOptions = DEFAULT_OPTIONS,
         *,
         network: str = "",
+        values: Sequence[dict[str, str]] = (),
     ) -> list[PendingCall]:
         """Send each payload through a canvas, and return the pending calls.
 
@@ -350,7 +351,13 @@ class Requester(ProcessBound):
         """
         self._listen()  # before the first message that expects a reply
         begun = canvases.prepare(
-            self._control, program, payloads, options, network=network, expects_reply=True
+            self._control,
+            program,
+            payloads,
+            options,
+            network=network,
+            expects_reply=True,
+            values=values,
         )
         has_address = begun.expects_reply
         pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]

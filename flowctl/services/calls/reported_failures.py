@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 from flowctl.errors import Refused
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Pointer, result_id
+from flowctl.model.calls.canvas import COMPLETE, RESULT_PLUG, START, Breakage, Pointer, result_id
 from flowctl.model.calls.messages import INCOMPLETE
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import owner
@@ -93,6 +93,7 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
 def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
     found = {call.id: call.id for call in calls if "." not in call.socket}
+    found |= _returned_canvases(control, calls)
     ends = [call for call in calls if call.socket.partition(".")[2] in (START, COMPLETE)]
     if not ends:
         return found
@@ -110,6 +111,18 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
         elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
             found[call.id] = CallId(call.parent)
     return found
+
+
+def _returned_canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
+    """Return the same for the calls of tasks that have returned a composition."""
+    found = {
+        call.id: CallId(call.parent)
+        for call in calls
+        if call.plug == RESULT_PLUG and call.id != result_id(CallId(call.parent))
+    }
+    ids = [call.id for call in calls if call.status is CallStatus.FAILED]
+    broken = control.store.traffic.retries.breakages(canvases=ids) if ids else []
+    return found | {breakage.pointer.canvas: breakage.pointer.canvas for breakage in broken}
 
 
 def _names_another(call: Call) -> bool:

@@ -8,6 +8,7 @@ its role; one that is not limited to networks also has each right "everywhere". 
 from __future__ import annotations
 
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.calls.canvas import RESULT_PLUG
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
@@ -210,7 +211,8 @@ RULES: dict[str, Rule] = {
             "UPDATE": f"{OF_HOST} OR status <> 'finished'",
         },
         updated=f"{OF_HOST} OR status IN {CONTINUED}"
-        " OR status = 'superseded' AND right(socket, 9) = '.complete'",  # a canvas continues
+        # A canvas continues.
+        f" OR status = 'superseded' AND (right(socket, 9) = '.complete' OR plug = '{RESULT_PLUG}')",
     ),
     "result": Rule(
         refers("result.call_id", "call", "id"),

@@ -51,7 +51,9 @@ _CONVERSIONS = tuple(
 )
 _KEPT = {"id", "at"}
 _OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
-_IS_OPEN = f"call.status IN ({_OPEN}) OR {CALL_IS_UNRUN}"
+_IS_LAUNCHED = "call.status = 'waiting' AND call.started_at IS NOT NULL"
+"""The call has started a canvas, which alone ends it."""
+_IS_OPEN = f"(call.status IN ({_OPEN}) AND NOT ({_IS_LAUNCHED})) OR {CALL_IS_UNRUN}"
 _IS_UNRECEIVED = "call.status = 'queued' AND call.received_at IS NULL"
 
 

@@ -16,6 +16,7 @@ from peewee import SQL, fn
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import (
     COMPLETE,
+    RESULT_PLUG,
     Breakage,
     Canvas,
     Funnel,
@@ -142,6 +143,9 @@ class Canvases:
         if not canvas.exit:
             return []
         where = [SQL("parent <> ''"), CallRow.parent == canvas.id, CallRow.status == status]
+        if canvas.is_returned:
+            reports = select(self._database, [CallRow.id], *where, CallRow.plug == RESULT_PLUG)
+            return [id_ for (id_,) in reports]
         rows = select(self._database, [CallRow.id, CallRow.socket], *where)
         named = [id_ for id_, socket in rows if socket.endswith(f".{COMPLETE}")]
         if not named:
@@ -282,7 +286,7 @@ class Canvases:
         put(self._database, changes.outgoing)
         write_calls(self._database, changes.opened.values())
         for id_, starts in changes.roots.items():
-            update(self._database, CallRow, [CallRow.id == id_], outputs=starts)
+            update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
         for status, ids in changes.closed.items():
             close_patterns(self._database, ids, status, changes.now)
         for canvas, value in changes.ended:

@@ -109,7 +109,8 @@ class Recorder(Repository):
 def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     """Read records in the present transaction; see `Recorder.known_calls`."""
     is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
-    is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry
+    is_launched = (CallRow.status == CallStatus.WAITING) & CallRow.started_at.is_null(False)
+    is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry | is_launched
     where = [CallRow.id.in_(list(ids)), is_known, SQL(f"NOT {IS_UNRUN}")]
     rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
@@ -287,18 +288,22 @@ def _events(
 def _attempt(outcome: Finished, row: Row) -> Attempt:
     """Return the report of a call that has started; its row has the times as microseconds."""
     call, (received, started, finished) = outcome.call, times_of(row)
+    status = row[_STATUS]
+    if outcome.launch and outcome.launch.canvas.is_returned:  # its function has finished
+        status = CallStatus.FINISHED.value
+        finished = started + round((call.duration or 0.0) * 1e6)
     return Attempt(
         call.id,
         call.run_id,
         call.socket,
-        row[_STATUS],
+        status,
         call.attempt,
         call.parent,
         call.plug,
         call.replays,
         started if received is None else received,
         started,
-        0 if finished is None or row[_STATUS] == "running" else finished,
+        0 if finished is None or status == "running" else finished,
         call.duration or 0.0,
         call.outputs,
         call.size,

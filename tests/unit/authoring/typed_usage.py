@@ -5,7 +5,7 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Any, assert_type
 
-from flowctl import App, Context, Flow, Handle
+from flowctl import App, Composition, Context, Flow, Handle, parallel
 
 app = App("shop", concurrency=2, env={"A": "b"})
 
@@ -28,6 +28,58 @@ def report(context: Context, pages: int) -> str:
 @app.task(context=True, processor="slow")
 async def crawl(context: Context, *, url: str) -> list[str]:
     return [context.socket, url]
+
+
+@app.task
+def total(amounts: list[Decimal], fee: int = 0) -> Decimal:
+    return sum(amounts, Decimal(fee))
+
+
+@app.task
+def label(amount: Decimal) -> str:
+    return str(amount)
+
+
+@app.task
+def both(pair: tuple[Decimal, int]) -> bool:
+    return pair[0] > pair[1]
+
+
+review = app.approval("review", Decimal, timeout="2d")
+
+
+@app.task
+def checkout(orders: list[int]) -> Composition[str]:
+    return invoice.map(orders).then(total, fee=1) | review | label
+
+
+@app.task(retry=1)
+async def decide(amount: Decimal) -> Composition[str] | str:
+    return review.s(amount) | label if amount > 500 else "small"
+
+
+async def compose() -> None:
+    assert_type(invoice.s(1), Composition[Decimal])
+    assert_type(invoice.map([1, 2], on_failure="omit"), Composition[list[Decimal]])
+    assert_type((invoice.map([1]) | total | label | mail).call(), int)
+    assert_type(invoice.map([1]).then(total, 2).send(), Handle[Decimal])
+    assert_type(parallel(invoice.s(1), mail.s("a")).then(both), Composition[bool])
+    assert_type(parallel([invoice.s(1), invoice.s(2)]), Composition[list[Decimal]])
+    assert_type((invoice | label | mail).call(1, key=True), int)
+    assert_type(await (invoice.s(1) | mail.s("a")).acall(), int)
+    assert_type(invoice.send_many([1, 2]), list[Handle[Decimal]])
+    assert_type(checkout.call([1]), str)
+    assert_type(invoice.s(1) | decide, Composition[str])
+    assert_type(mail.s("a") | report, Composition[str])
+    app.plug(invoice, review)
+
+    invoice.s("1")  # type: ignore[arg-type]
+    invoice.map(["1"])  # type: ignore[list-item]
+    review.s(1)  # type: ignore[arg-type]
+    _ = invoice.s(1) | mail  # type: ignore[operator]
+    _ = invoice | total  # type: ignore[operator]
+    invoice.s(1).then(total)  # type: ignore[arg-type]
+    invoice.map([1]).then(total, fee="1")  # type: ignore[arg-type]
 
 
 async def use(flow: Flow) -> None:

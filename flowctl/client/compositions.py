@@ -1,0 +1,50 @@
+"""Sends the composition of tasks as a canvas."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from flowctl import decoding
+from flowctl.client.values import arguments, payload
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.canvas import Composed
+from flowctl.model.networks.flow import Socket
+from flowctl.portable.tasks.compositions import Composition
+from flowctl.portable.tasks.steps import Step, describe, steps_of
+from flowctl.services.calls.calls import sendable
+from flowctl.services.control import Control
+
+
+def app_of(composition: Composition[Any]) -> Any:
+    """Return the app of all steps of a composition.
+
+    Raises:
+        InvalidInput: they belong to several.
+    """
+    names = {composition.app.name, *(step.target.app.name for step in steps_of(composition.tree))}
+    if len(names) > 1:
+        raise InvalidInput(
+            f"a composition has the tasks of one app, not of {' and '.join(sorted(names))}",
+            remedy="connect the networks with a plug",
+        )
+    return composition.app
+
+
+def canvas_of(
+    control: Control, composition: Composition[Any], find: Callable[[Any], Socket]
+) -> Composed:
+    """Return the canvas of a composition, and store its large arguments; `find` returns the socket of a task.
+
+    Raises:
+        NotFound: a task is not applied.
+    """
+    sockets = {step.target: find(step.target) for step in steps_of(composition.tree)}
+
+    def write(step: Step) -> bytes:
+        socket = sockets[step.target]
+        given = arguments(step.value) if isinstance(step.value, dict) else payload(step.value)
+        return sendable(control, socket.network, [given], socket.name)[0].body
+
+    described = describe(composition.tree, lambda step: sockets[step.target].name, write)
+    return decoding.convert(described, Composed)

@@ -1,0 +1,1 @@
+"""What tasks are composed into: chains, maps and parallel branches."""

@@ -1,0 +1,254 @@
+"""Compositions: calls of tasks that make up one larger call, with types that are checked from step to step.
+
+    price.s(item)                       one call, with its arguments
+    price.map(items)                    one call for each item, in parallel
+    parallel(stock.s(1), price.s(2))    different calls in parallel
+    price.map(items).then(total, 3)     then total(prices, 3); without further arguments also `| total`
+
+A program sends a composition, and a task returns it. It runs as a canvas, so no process waits for its steps.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
+
+from flowctl.portable import sending
+from flowctl.portable.conversion import list_of, tuple_of
+from flowctl.portable.scalar_types import Converter
+from flowctl.portable.tasks.steps import Branches, Part, in_series
+
+if TYPE_CHECKING:
+    from typing import ParamSpec, Protocol
+
+    from flowctl.client.handles import Handle
+
+    P = ParamSpec("P")
+    Q = ParamSpec("Q")
+else:
+    import typing
+
+    P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
+R = TypeVar("R")
+S = TypeVar("S")
+T = TypeVar("T")
+R_co = TypeVar("R_co", covariant=True)
+T_contra = TypeVar("T_contra", contravariant=True)
+
+if TYPE_CHECKING:
+
+    class Receiver(Protocol[T_contra, Q, R_co]):
+        """A task whose first parameter takes a `T_contra`."""
+
+        def s(self, value: T_contra, /, *args: Q.args, **kwargs: Q.kwargs) -> Composition[R_co]:
+            """Return its call."""
+            ...
+
+    class SingleReceiver(Protocol[T_contra, R_co]):
+        """A task that needs only a `T_contra`."""
+
+        def s(self, value: T_contra, /) -> Composition[R_co]:
+            """Return its call."""
+            ...
+
+
+class Composition(Generic[R_co]):
+    """Calls with their arguments, which have not been sent. It is immutable.
+
+    If a step fails after its retries, the composition fails with it, and continues when that step is retried.
+    """
+
+    def __init__(self, tree: Part, result: Converter, app: Any) -> None:
+        self.tree = tree
+        self.result = result
+        """The converter of its result."""
+        self.app = app
+        """That of its first step; None if it has no step."""
+
+    def __repr__(self) -> str:
+        return f"Composition[{self.result.name}]"
+
+    def __bool__(self) -> bool:
+        raise TypeError("a composition has no result yet; decide in the task that receives it")
+
+    def then(
+        self, task: Receiver[R_co, Q, S], /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> Composition[S]:
+        """Return a composition that also calls a task, with the result and these further arguments."""
+        return self._followed_by(composable(task).after_result(args, kwargs))
+
+    @overload
+    def __or__(self, other: Composition[S], /) -> Composition[S]: ...
+    @overload
+    def __or__(self, other: SingleReceiver[R_co, S], /) -> Composition[S]: ...
+    def __or__(self, other: Any, /) -> Composition[Any]:
+        """Return the same as `then`; another composition runs afterwards, without the result."""
+        return self._followed_by(other) if isinstance(other, Composition) else self.then(other)
+
+    def _followed_by(self, other: Composition[S]) -> Composition[S]:
+        return Composition(in_series(self.tree, other.tree), other.result, self.app or other.app)
+
+    def send(self, *, key: str = "") -> Handle[R_co]:
+        """Send it without waiting. It is durable when this returns; all sends with one `key` run it once."""
+        return sending.dispatcher().send_composition(self, key)  # type: ignore[no-any-return]
+
+    def call(
+        self, *, key: str = "", timeout: float | str | timedelta | datetime | None = None
+    ) -> R_co:
+        """Send it, wait, and return its result; raises `CallFailed` or `TimedOut`."""
+        return self.send(key=key).result(timeout)
+
+    async def asend(self, *, key: str = "") -> Handle[R_co]:
+        """Do the same as `send`, without blocking the event loop."""
+        return await sending.dispatcher().asend_composition(self, key)  # type: ignore[no-any-return]
+
+    async def acall(
+        self, *, key: str = "", timeout: float | str | timedelta | datetime | None = None
+    ) -> R_co:
+        """Do the same as `call`, without blocking the event loop."""
+        return await (await self.asend(key=key)).aresult(timeout)
+
+
+class Composable(ABC, Generic[P, R]):
+    """What can be a step: a task, an approval, or a chain of these."""
+
+    @abstractmethod
+    def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
+        """Return a call with these arguments, without sending it; wrong ones raise `TypeError`."""
+
+    @abstractmethod
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
+        """Return a call whose first argument is the result of an earlier step."""
+
+    @property
+    @abstractmethod
+    def outline(self) -> tuple[Converter, Any]:
+        """The converter of its result, and its app."""
+
+    def map(
+        self: SingleReceiver[T, S],
+        values: Iterable[T],
+        *,
+        on_failure: Literal["fail", "omit"] = "fail",
+    ) -> Composition[list[S]]:
+        """Return a call for each value. They run in parallel, and the result is the list of their results, in order.
+
+        With `on_failure="omit"`, the list lacks the results of failed calls.
+        """
+        result, app = composable(self).outline
+        calls = tuple(self.s(value).tree for value in values)
+        return Composition(Branches(calls, _omits(on_failure)), list_of(result), app)
+
+    def __or__(self, other: SingleReceiver[R, S], /) -> Chain[P, S]:
+        """Return a chain: the other task receives the result of this one."""
+        return _TwoSteps(self, composable(other))
+
+
+class Chain(Composable[P, R]):
+    """Tasks that are composed before their arguments are known, such as `parse | store`."""
+
+    def send(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
+        """Send it with these arguments, without waiting."""
+        return self.s(*args, **kwargs).send()
+
+    def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Send it with these arguments, wait, and return its result."""
+        return self.s(*args, **kwargs).call()
+
+
+class _TwoSteps(Chain[P, R]):
+    def __init__(self, first: Composable[P, Any], second: Composable[Any, R]) -> None:
+        self._first = first
+        self._second = second
+
+    def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
+        return self._first.s(*args, **kwargs) | self._second.after_result((), {})
+
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
+        return self._first.after_result(args, kwargs) | self._second.after_result((), {})
+
+    @property
+    def outline(self) -> tuple[Converter, Any]:
+        return self._second.outline[0], self._first.outline[1]
+
+
+class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[misc]
+    """Tasks that run in parallel with the same arguments."""
+
+    def __init__(self, branches: Sequence[Composable[Any, Any]]) -> None:
+        self._branches = branches
+
+    def s(self, /, *args: Any, **kwargs: Any) -> Composition[Any]:
+        return self._collect([branch.s(*args, **kwargs) for branch in self._branches])
+
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[Any]:
+        return self._collect([branch.after_result(args, kwargs) for branch in self._branches])
+
+    @property
+    def outline(self) -> tuple[Converter, Any]:
+        results = [branch.outline[0] for branch in self._branches]
+        return _as_list(tuple_of(results)), self._branches[0].outline[1]
+
+    def _collect(self, calls: Sequence[Composition[Any]]) -> Composition[Any]:
+        return Composition(Branches(tuple(call.tree for call in calls)), *self.outline)
+
+
+def composable(value: Any) -> Composable[Any, Any]:
+    """Return a task or chain; raises TypeError for anything else."""
+    if isinstance(value, Composable):
+        return value
+    if isinstance(value, Composition):
+        raise TypeError("expected a task, got a composition; write `first | second` to run both")
+    raise TypeError(f"expected a task of an App, got {value!r}")
+
+
+def are_of_tasks(parts: Sequence[Any]) -> bool:
+    """Return whether the arguments of `parallel` or `pipeline` are made of tasks, not of the sockets of a `Flow`."""
+    return any(isinstance(part, (Composable, Composition)) for part in _flattened(parts))
+
+
+def pipeline(*steps: Any) -> Any:
+    """Return the same as `first | second | ...`."""
+    chained, *others = _flattened(steps)
+    for step in others:
+        chained |= step
+    return chained
+
+
+def parallel(*branches: Any, errors: str = "stop") -> Any:
+    """Return compositions, or tasks with the same arguments, that run in parallel.
+
+    The result of single compositions is a tuple; that of a list of them, or of tasks, is a list.
+    """
+    if errors != "stop":
+        raise TypeError('tasks have no `errors`; use task.map(values, on_failure="omit")')
+    parts = _flattened(branches)
+    if not any(isinstance(part, Composition) for part in parts):
+        return _SameInput([composable(part) for part in parts])
+    if others := [part for part in parts if not isinstance(part, Composition)]:
+        raise TypeError(
+            f"parallel() got compositions and {others[0]!r}; add its arguments: .s(...)"
+        )
+    result = tuple_of([part.result for part in parts])
+    is_list = any(isinstance(branch, (list, tuple)) for branch in branches)
+    app = next((part.app for part in parts if part.app), None)
+    tree = Branches(tuple(part.tree for part in parts))
+    return Composition(tree, _as_list(result) if is_list else result, app)
+
+
+def _as_list(converter: Converter) -> Converter:
+    return converter._replace(name="list", load=lambda value: list(converter.load(value)))
+
+
+def _flattened(parts: Sequence[Any]) -> list[Any]:
+    return [
+        item for part in parts for item in (part if isinstance(part, (list, tuple)) else (part,))
+    ]
+
+
+def _omits(on_failure: str) -> bool:
+    if on_failure not in ("fail", "omit"):
+        raise ValueError(f'invalid on_failure {on_failure!r}: expected "fail" or "omit"')
+    return on_failure == "omit"

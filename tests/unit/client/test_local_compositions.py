@@ -1,0 +1,184 @@
+"""Compositions of tasks, sent by a program and returned by tasks."""
+
+import importlib
+import sys
+from decimal import Decimal
+
+import pytest
+
+from flowctl import CallFailed, LocalFlow, parallel, pipeline
+from flowctl.model.calls.call_events import BATCH, unpack
+from flowctl.model.calls.call_totals import totals_of
+from flowctl.model.cluster.retention import Age
+from flowctl.services.calls import replays
+from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.records import retention
+from tests.composing_app import SOURCE
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    (tmp_path / "composing_shop.py").write_text(SOURCE)
+    (tmp_path / "ledger").touch()
+    monkeypatch.setenv("LEDGER", str(tmp_path / "ledger"))
+    monkeypatch.syspath_prepend(tmp_path)
+    yield importlib.import_module("composing_shop")
+    del sys.modules["composing_shop"]
+
+
+@pytest.fixture(params=[None, 1, 2])
+def flow(request, shop):
+    """With a seed, messages arrive in another order, and some of them twice."""
+    with LocalFlow(seed=request.param) as opened:
+        yield opened
+
+
+def ledger(tmp_path):
+    return sorted((tmp_path / "ledger").read_text().splitlines())
+
+
+def repair(flow, tmp_path):
+    (tmp_path / "ledger.repaired").touch()
+    flow.failures()
+    control = flow._control
+    chosen, _ = replays.retriable(control, replays.failures(control, replays.Choice()))
+    replays.retry(control, chosen)
+    flow.resume()
+
+
+def is_done(flow, handle):
+    return RunProgress(flow._control, handle.id).check().done
+
+
+def test_a_program_composes_tasks(flow, shop):
+    assert shop.price.map(["tea", "cup"]).call() == [Decimal("4.5"), Decimal(9)]
+    assert shop.price.map([]).call() == []
+    assert (shop.blob | shop.size).call(3) == pipeline(shop.blob, shop.size).call(3) == 3
+    assert parallel(shop.price.s("cup", 2), shop.blob.s(2)).call() == (Decimal(18), b"xx")
+    assert parallel(shop.price, shop.price).call("cup") == [Decimal(9), Decimal(9)]
+    assert shop.split.s([shop.Order(1, [])]).call() == [shop.Order(1, [])]
+
+
+def test_a_step_with_all_its_arguments_ignores_the_previous_result(flow, shop):
+    assert (shop.count_down.s(0) | shop.price.s("cup")).call() == Decimal(9)
+
+
+def test_the_result_of_a_composition_is_that_of_its_task(flow, shop, tmp_path):
+    handle = shop.checkout.options(key="one").send(shop.Order(1, ["tea", "cup"]))
+    assert handle.result() == "1: 13.5"
+    assert flow.results(shop.checkout) == flow.results(shop.total) == ["1: 13.5"]
+    assert is_done(flow, handle)
+    assert ledger(tmp_path) == ["charge 1 13.5", "checkout 1", "price cup", "price tea"]
+
+
+def test_a_key_runs_a_waiting_task_once(flow, shop, tmp_path):
+    order = shop.Order(1, ["samovar"])
+    handles = [shop.checkout.options(key="one").send(order) for _ in range(2)]
+    (waiting,) = flow.approvals(shop.review)
+    assert (handles[0].status, flow.results(shop.charge)) == ("waiting", [])
+    waiting.approve()
+    assert [handle.result() for handle in handles] == ["1: 900", "1: 900"]
+    assert ledger(tmp_path) == ["charge 1 900", "checkout 1", "price samovar"]
+
+
+def test_a_rejection_ends_the_composition(flow, shop):
+    handle = shop.checkout.send(shop.Order(1, ["samovar"]))
+    flow.approvals(shop.review)[0].reject("too much")
+    with pytest.raises(CallFailed, match="too much"):
+        handle.result()
+    assert flow.results(shop.charge) == []
+
+
+def test_a_collection_fails_with_its_part_and_continues_after_the_retry(flow, shop, tmp_path):
+    handle = shop.checkout.send(shop.Order(1, ["tea", "pot"]))
+    with pytest.raises(CallFailed, match="pot"):
+        handle.result()
+    assert flow.results(shop.charge) == []
+    repair(flow, tmp_path)
+    assert handle.result() == "1: 5.5"
+    assert ledger(tmp_path) == ["charge 1 5.5", "checkout 1", "price pot", "price pot", "price tea"]
+
+
+def test_a_collection_omits_a_failed_part_if_told_to(flow, shop):
+    assert shop.price.map(["pot", "cup"], on_failure="omit").call() == [Decimal(9)]
+    assert [call.socket for call in flow.failures()] == ["tasks.price"]
+
+
+def test_plugs_and_gathers_receive_the_result_of_a_composition(flow, shop, tmp_path):
+    orders = [shop.Order(1, ["tea"]), shop.Order(2, []), shop.Order(3, ["pot"])]
+    handle = shop.split.send(orders)
+    assert flow.results(shop.summary) == []
+    repair(flow, tmp_path)
+    assert flow.results(shop.summary) == [["1: 4.5", "empty", "3: 1"]]
+    assert sorted(flow.results(shop.plugged)) == ["1: 4.5", "3: 1", "empty"]
+    assert [line for line in ledger(tmp_path) if "audit" in line] == [
+        f"audit order {n}" for n in (1, 2, 3)
+    ]
+    assert is_done(flow, handle)
+    assert flow.failures() == []
+
+
+def test_an_error_plug_receives_the_failure_of_a_composition(flow, shop):
+    shop.app.plug(shop.checkout, shop.report, on="error")
+    shop.checkout.send(shop.Order(1, ["pot"]))
+    flow.failures()
+    assert flow.results(shop.report) == ["KeyError"]
+
+
+def test_a_cancelled_task_cancels_its_composition(flow, shop):
+    handle = shop.checkout.send(shop.Order(1, ["samovar"]))
+    handle.cancel()
+    flow.advance(5)
+    assert (handle.status, flow.approvals(shop.review)) == ("cancelled", [])
+
+
+def test_a_task_repeats_itself_by_returning_its_next_call(flow, shop):
+    assert shop.count_down.call(5) == 0
+
+
+def test_statistics_count_each_function_once(flow, shop):
+    shop.count_down.call(2)
+    events = flow._control.store.dump()["event"]
+    notes = [event["note"] for event in events if event["kind"] == BATCH]
+    assert totals_of(a for note in notes for a in unpack(note).attempts)["finished"] == 3
+
+
+def test_large_arguments_outlast_the_collection_of_unused_values(shop):
+    with LocalFlow() as flow:
+        assert shop.lengths.call(2_000_000) == (2_000_000, 2_000_000)
+        handle = (shop.review.s(Decimal(1)) | shop.size.s(b"z" * 2_000_000)).send()
+        retention.collect_now(flow._control, [Age(kind="values", seconds=0)])
+        flow.approvals(shop.review)[0].approve()
+        assert handle.result() == 2_000_000
+
+
+def test_many_calls_are_sent_at_once(flow, shop, tmp_path):
+    for _ in range(2):
+        handles = shop.price.options(key="k").send_many(["tea", "cup"])
+    assert [handle.result() for handle in handles] == [Decimal("4.5"), Decimal(9)]
+    with pytest.raises(TypeError, match="expected str"):
+        shop.price.send_many(["tea", 1])
+    assert ledger(tmp_path) == ["price cup", "price tea"]
+
+
+def test_a_task_cannot_send_a_composition(flow, shop):
+    with pytest.raises(CallFailed, match="returns it instead"):
+        shop.impatient.call("tea")
+
+
+@pytest.mark.parametrize(
+    ("build", "message"),
+    [
+        (lambda shop: shop.price.s(1), "expected str"),
+        (lambda shop: shop.price.s("tea").then(shop.charge), 'missing argument "order_id"'),
+        (lambda shop: shop.price.s("tea").then(shop.charge, amount=1), "result of the previous"),
+        (lambda shop: shop.price.options(delay=1).s("tea"), "cannot have options"),
+        (lambda shop: shop.price.s("tea") | len, "expected a task"),
+        (lambda shop: parallel(shop.price.s("tea"), shop.price), "add its arguments"),
+        (lambda shop: bool(shop.price.s("tea")), "no result yet"),
+        (lambda shop: shop.review.s("much"), "expected Decimal"),
+    ],
+)
+def test_a_mistake_is_refused_before_anything_is_sent(shop, build, message):
+    with pytest.raises(TypeError, match=message):
+        build(shop)
