@@ -6,7 +6,8 @@ from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE
+from flowctl.model.calls.canvas import COMPLETE, place_id
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.derived_ids import is_keyed_id
 
@@ -28,6 +29,7 @@ class Lineage:
         self._links, self._canvases = links, canvases
         self._children: dict[str, list[Call]] = defaultdict(list)
         self._at_socket: dict[_Place, list[Call]] = defaultdict(list)
+        self._steps: dict[str, set[CallId]] = {}
         for call in self.calls.values():
             self._children[call.parent].append(call)
             self._at_socket[_place(call)].append(call)
@@ -68,7 +70,17 @@ class Lineage:
         if parent is None or "." not in parent.socket:
             return parent
         is_step = not call.socket.endswith(f".{COMPLETE}")
-        return parent if is_step and _address(parent) in self._canvases else None
+        if is_step and _address(parent) in self._canvases:
+            return parent
+        return parent if call.id in self._composed_steps(parent) else None
+
+    def _composed_steps(self, call: Call) -> set[CallId]:
+        """Return the direct parts of the composition that a call has returned, apart from the calls that it sent."""
+        if call.id not in self._steps:
+            has_composed = place_id(call.id, (0,)) in self.calls
+            count = len(self._children[call.id]) + call.outputs if has_composed else 0
+            self._steps[call.id] = {place_id(call.id, (index,)) for index in range(count)}
+        return self._steps[call.id]
 
     def has_key(self, call: Call) -> bool:
         """Return whether a function sent a call with an idempotency key."""

@@ -28,9 +28,18 @@ def draw(seed: int) -> Flow:
         flow = _Shapes(seed, random).whole()
         if len(flow.nodes) <= MOST_SOCKETS:
             add_options(flow, random)
+            _return_canvases(flow, random)
             if is_specified(flow):
                 return flow
     raise AssertionError
+
+
+def _return_canvases(flow: Flow, random: Random) -> None:
+    """Let tasks return half of the canvases that a composition can express."""
+    for node in flow.nodes.values():
+        if node.steps and not (node.keys or node.canvas_keys) and random.random() < 0.5:
+            node.is_returned = True
+            node.processor = "typed"
 
 
 def is_specified(flow: Flow) -> bool:

@@ -43,7 +43,13 @@ class Node:
     steps: tuple[str, ...] = ()
     """The sockets of a canvas; the last of a funnel is `final`."""
     canvas_keys: dict[str, Any] = field(default_factory=dict)
+    is_returned: bool = False
+    """Whether the canvas is the composition that a task returns, instead of a processor."""
     is_step: bool = False
+
+    @property
+    def is_canvas_processor(self) -> bool:
+        return bool(self.steps) and not self.is_returned
 
     @property
     def is_stream(self) -> bool:

@@ -84,14 +84,15 @@ class Layout:
         return self.folder / f"{flow.seed}.ledger"
 
     def processor(self, flow: Flow, node: Node) -> str:
-        if node.steps:
+        if node.is_canvas_processor:
             return self.prefix(flow) + node.name
         return node.kind if node.kind in _TYPES else node.processor
 
     def socket(self, flow: Flow, name: str, end: str = "start") -> str:
         """Return `processor.socket` in its own network; `end` selects the socket of a canvas."""
         node = flow.nodes[name]
-        return f"{self.processor(flow, node)}.{end if node.steps else self.prefix(flow) + name}"
+        socket = end if node.is_canvas_processor else self.prefix(flow) + name
+        return f"{self.processor(flow, node)}.{socket}"
 
     def node(self, flow: Flow, socket: str) -> Node | None:
         """Return the node of a socket in a record, if it belongs to this flow."""
@@ -114,7 +115,7 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
         for node in flow.nodes.values():
             own = recipe(flow, node.network)
             _add_socket(own["processors"], flow, node, layout)
-            if not node.steps and node.kind not in ("approval", "schema", "data"):
+            if not node.is_canvas_processor and node.kind not in ("approval", "schema", "data"):
                 code[own["network"], layout.processor(flow, node)] += _code(flow, node, layout)
             if node.network == INNER:
                 used = {"network": own["network"]}
@@ -125,7 +126,11 @@ def documents(flows: Sequence[Flow], layout: Layout) -> dict[str, Document]:
             if plug.on != "send":
                 recipe(flow, network)["plugs"].append(_plug(flow, plug, network, layout))
     for (network, processor), lines in code.items():
-        app = f"from flowctl import App\napp = App({network!r})\n" if processor == "typed" else ""
+        app = (
+            f"from flowctl import App, parallel, pipeline\napp = App({network!r})\n"
+            if processor == "typed"
+            else ""
+        )
         source = {"code": _HEADER + app + "\n".join(lines) + "\n", "module": f"sim_{processor}"}
         found[network]["processors"][processor]["source"] = source
     return dict(sorted(found.items(), key=lambda item: item[0] == layout.network(HOME)))
@@ -149,7 +154,7 @@ def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) ->
     name = layout.prefix(flow) + node.name
     if "name" in keys.get("limit", {}):
         keys["limit"]["name"] = layout.prefix(flow) + "shared"
-    if node.steps:
+    if node.is_canvas_processor:
         steps = [layout.socket(flow, step) for step in node.steps]
         final = {"final": steps.pop()} if node.kind == "funnel" else {}
         sockets = {"sockets": {"start": keys}} if keys else {}
@@ -223,7 +228,9 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
     parameters = ", ".join([*required, *(f"{parameter}=None" for parameter in node.optional)])
     arguments = f"given({', '.join(f'{p}={p}' for p in [*required, *node.optional])})"
     sends = [layout.prefix(flow) + plug.target for plug in flow.leaving(node.name, "send")]
-    if node.kind == "router":
+    if node.is_returned:
+        lines = _composing_code(flow, node, layout)
+    elif node.kind == "router":
         for route in "ab":
             lines += [
                 f"def {name}_{route}(x, context): return _{name}.route(context, {arguments}, {route!r})"
@@ -248,3 +255,21 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
             f"def {name}({parameters}, *, context): {verb} _{name}.{node.kind}(context, {arguments})"
         ]
     return lines
+
+
+def _composing_code(flow: Flow, node: Node, layout: Layout) -> list[str]:
+    """Return the lines that define a task which returns a composition; its steps are declared for their names."""
+    name = layout.prefix(flow) + node.name
+    places = [layout.socket(flow, step).split(".") for step in node.steps]
+    declared = [f"app.task(processor={own!r}, name={step!r})(lambda x: x)" for own, step in places]
+    steps = f"_{name}_steps"
+    composed = {
+        "pipeline": f"pipeline({steps})",
+        "parallel": f"parallel({steps})",
+        "funnel": f"(parallel({steps}[:-1]) | {steps}[-1])",
+    }
+    return [
+        f"{steps} = [{', '.join(declared)}]",
+        "@app.task(processor='typed')",
+        f"def {name}(x): return {composed[node.kind]}.s(x)",
+    ]
