@@ -14,11 +14,13 @@ if TYPE_CHECKING:
     from flowctl.portable.app import App, Context, Task
     from flowctl.portable.attempts import Fail, Retry
     from flowctl.portable.file_copies import FileCopy
+    from flowctl.portable.tasks.approvals import Approved
     from flowctl.portable.tasks.compositions import Composition
 
 __version__ = "0.6.0"
 __all__ = [
     "App",
+    "Approved",
     "CallFailed",
     "Composition",
     "Context",
@@ -41,6 +43,7 @@ __all__ = [
 
 _PLACES = {
     "App": "flowctl.portable.app",
+    "Approved": "flowctl.portable.tasks.approvals",
     "CallFailed": "flowctl.errors",
     "Composition": "flowctl.portable.tasks.compositions",
     "Context": "flowctl.portable.app",

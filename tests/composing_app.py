@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from decimal import Decimal
 
-from flowctl import App, Composition, parallel
+from flowctl import App, Approved, Composition, Context, Route, parallel
 
 app = App("shop", concurrency=2, env={"LEDGER": os.environ["LEDGER"]})
 PRICES = {"tea": Decimal("4.5"), "cup": Decimal(9), "samovar": Decimal(900)}
@@ -104,6 +104,28 @@ def impatient(item: str) -> None:
     price.s(item).send()
 
 
+signature = app.approval("signature", Order, with_approver=True)
+
+
+@app.task
+def decide(order: Order) -> Route[Order]:
+    return Route(order, plugs=[signature if order.items else ship])
+
+
+@app.task(context=True)
+def confirm(context: Context, approved: Approved[Order]) -> str:
+    first = context.run_input(decide)
+    return f"{approved.comment}: {approved.value.id} of {first.items}, by {bool(approved.by)}"
+
+
+@app.task(join={"by": "id"})
+def ship(order: Order, payment: Order) -> list[str]:
+    return payment.items
+
+
+app.plug(decide, signature)
+app.plug(decide, ship, argument="order")
+app.plug(signature, confirm)
 app.plug(split, plugged)
 app.plug(plugged, summary, gather=split, on_failure="wait")
 """

@@ -22,6 +22,7 @@ _PORTABLE = {
     **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
     "FileCopy": "flowctl.portable.file_copies",
+    "Approved": "flowctl.portable.tasks.approvals",
     "Composition": _COMPOSITIONS,
 }
 """The module of each public name that works here as it does everywhere."""

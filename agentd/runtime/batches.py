@@ -47,6 +47,10 @@ class _Member(Wire):
             about = head.encode("utf-8", "replace")
             self.frames += FRAME.pack(kind, len(about), len(body)) + about + body
 
+    def request(self, _call_id: str, kind: str, head: Any) -> Any:
+        """Send a request as the batch, which is the call that runs."""
+        return self._batch["wire"].request(self._batch["id"], kind, head)
+
     def fail(self, error: BaseException) -> None:
         """End it with an exception."""
         send_outcome(self, self.head, failure_of(error), 0.0)

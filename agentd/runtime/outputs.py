@@ -134,7 +134,7 @@ class Emitter:
         if type(result) not in PLAIN and type(result).__module__ == _COMPOSITIONS:
             return self._compose(result, generator)
         if type(result) not in PLAIN and is_route(result):
-            result, routes = result.result, list(result.plugs)
+            result, routes = result.result, _plugs_of(result)
         for name in routes or ():
             self._check(name)
         if self._has_routed:
@@ -182,7 +182,7 @@ class Emitter:
     def _yield(self, value: Any) -> None:
         self._empty_plugs()
         if type(value) not in PLAIN and is_route(value):
-            for name in value.plugs:
+            for name in _plugs_of(value):
                 self._send(value.result, name)
         else:
             self._send(value, None)
@@ -220,6 +220,11 @@ class Emitter:
         word, names = ("route", self._routes) if self._routes else ("plug", self._known)
         known = ", ".join(names) or "none"
         raise Fault("output", f'there is no {word} "{name}"; the {word}s of this socket: {known}')
+
+
+def _plugs_of(route: Any) -> list[str]:
+    """Return the names of the plugs that a `Route` has chosen; a task or approval stands for its socket."""
+    return [getattr(plug, "socket", plug) for plug in route.plugs]
 
 
 def is_route(value: Any) -> bool:

@@ -77,6 +77,10 @@ class Sends(sending.Dispatcher):
 
         if (call := self.own_call()) is None:
             sending.refuse_outside_call(request)
+        if request.is_for_join:
+            raise RuntimeError(
+                f"a task cannot answer the join of {request.task.name}(); return the value over a plug"
+            )
         if "batch" in call:
             call = _parent_in(call, request)
         socket, delay = self._socket(request.task), to_delay(request.delay)

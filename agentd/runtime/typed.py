@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import json
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from flowctl.portable import app
@@ -17,7 +18,7 @@ from flowctl.portable.tasks.compositions import Composition
 from .authoring import Route
 from .outputs import PLAIN, is_route
 from .tasks import MAKE, OFFERED, Task, describe
-from .values import Fault
+from .values import JSON, Fault, read_value
 
 _BINARY = (bytes, bytearray, memoryview)
 _BYTES, _RAW = ("bytes", "bytearray"), '{"type":"string","format":"binary"}'
@@ -136,7 +137,28 @@ def context_of(call: dict[str, Any]) -> app.Context:
     known = MAKE["context"](call)
     names = ("call_id", "run_id", "socket", "network", "parent", "attempt")
     values = {name: value for name, value in vars(known).items() if name in names}
-    return app.Context(**values, due_at=known.due_at, emit=MAKE["emit"](call))
+    return app.Context(
+        **values,
+        due_at=known.due_at,
+        emit=MAKE["emit"](call),
+        read_run_input=partial(_run_input, call, known.run_id),
+    )
+
+
+def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
+    """Return the first argument of the first call of a run."""
+    socket, is_named, text = call["wire"].request(call["id"], "run_input", run_id)
+    if socket.partition(".")[2] != task.name:
+        raise RuntimeError(f"this run began with {socket}, not with {task.name}()")
+    signature, value = task.signature, read_value(JSON, text.encode(), call, keeps_marks=True)
+    parameters = [describe(*numbered) for numbered in enumerate(signature.parameters)]
+    kinds = [(item["name"], item["kind"], item["has_default"]) for item in parameters]
+    given = value if is_named else arguments_of(value, kinds)
+    first = signature.parameters[0]
+    if first.name not in given:
+        return first.default
+    with unknown_fields.ignoring():  # as a webhook does; any other call has checked them
+        return signature.converters[first.name].load(given[first.name])
 
 
 def _schema_text(converter: Converter) -> str:

@@ -152,6 +152,7 @@ class SocketOptions(TaskOptions, total=False):
     """`size` and `wait`: the function gets a list for each parameter, and returns a list."""
     link: str
     """approval: the address of the HTTP API, for links that decide."""
+    with_approver: bool
 
 
 class PlugOptions(TypedDict, total=False):

@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Generic, NamedTuple, Protocol, TypeVar
+
+T = TypeVar("T")
 
 
-class Route(NamedTuple):
+class _Target(Protocol):
+    """A task or an approval."""
+
+    socket: str
+
+
+class Route(NamedTuple, Generic[T]):
     """The return value of a function (or a yielded one) whose `result` is sent only over these plugs.
 
-    A plug is given by its route, its name, its target, or the processor of its target. Executors provide this
+    A plug is given by the task or approval that it leads to, or by text: its route, its name, its target, or the
+    processor of its target. A typed task declares the type of the value: `-> Route[Order]`. Executors provide this
     class if flowctl is not installed; any object with these two attributes is accepted.
 
     >>> Route({"total": 120}, plugs=["big"]).plugs
     ['big']
     """
 
-    result: object
-    plugs: Iterable[str] = ()
+    result: T
+    plugs: Iterable[str | _Target] = ()

@@ -27,6 +27,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.references import MARK
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls import traces
+from flowctl.services import waiting
 from flowctl.services.calls import (
     approvals,
     calls,
@@ -44,12 +45,15 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
     from flowctl.model.calls.tags import Tag
+    from flowctl.portable.app import Task
 
     T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
 else:
     from typing import TypeVar
 
     T_co = TypeVar("T_co", covariant=True)
+
+R = TypeVar("R")
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""
@@ -161,6 +165,33 @@ class Handle(Generic[T_co]):
         except TimedOut as error:
             raise self._late(timeout) from error
         return await self._avalue()
+
+    def run_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+        """Wait until all calls of its run have ended, and return the result that a task has in that run.
+
+        Raises:
+            CallFailed: the task has no result, because a call of the run has failed.
+            TimedOut: the run did not end in time. It continues.
+            Refused: the run did not reach the task, or called it several times.
+        """
+        from flowctl.services.runs import run_results  # its imports take time
+
+        self._await_run(timeout_seconds(timeout))
+        control = self._session.control
+        socket = self._session.socket(f"{task.app.name}/{task.socket}")
+        call = run_results.only_call(control, self.id, socket)
+        converter = task.signature.result
+        return Handle[R](self._session, recorded_call(call.id), None, converter).result()
+
+    async def arun_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+        """Return the same as `run_result`, from a thread."""
+        return await in_thread(self.run_result, task, timeout)
+
+    def _await_run(self, timeout: float | None) -> None:
+        from flowctl.services.runs.run_results import RunEnd
+
+        control = self._session.control
+        waiting.until(RunEnd(control, self.id).check, control.clock, timeout=timeout or 0.0)
 
     async def _avalue(self) -> T_co:
         result = self._pending.answer.result if self._pending.answer else None

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime
 from math import inf
@@ -21,7 +21,7 @@ from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
-from flowctl.client.values import arguments, payload, value_of
+from flowctl.client.values import arguments, payload, payload_of, value_of
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -45,6 +45,8 @@ from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pendi
 from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
 from flowctl.services.networks import embedded, embedded_recipes, sockets
+from flowctl.services.runs.run_results import RunEnd
+from flowctl.services.waiting import ConditionState
 
 R = TypeVar("R")
 _ALL = 1 << 30
@@ -205,7 +207,7 @@ class LocalFlow:
             for values in calls_sent
         ]
 
-    def approvals(self, socket: DeclaredApproval[Any] | str) -> list[Approval]:
+    def approvals(self, socket: DeclaredApproval[Any, Any] | str) -> list[Approval]:
         """Return the calls that wait for a decision at an approval; what follows one runs at once."""
         return approvals_of(
             self._session,
@@ -246,7 +248,7 @@ class LocalFlow:
             with self._with_cause():
                 calls.refuse_failed(call)
 
-    def _socket(self, task: Task[..., Any] | DeclaredApproval[Any] | str) -> Socket:
+    def _socket(self, task: Task[..., Any] | DeclaredApproval[Any, Any] | str) -> Socket:
         if isinstance(task, str):
             return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
@@ -318,15 +320,24 @@ class LocalFlow:
 
     def _wait(self, pending: PendingCall, timeout: float | None) -> None:
         """Move the clock until a call has its outcome."""
+
+        def check() -> ConditionState:
+            ended, state = self._progress(pending)
+            if ended and ended.failure:
+                self._seen.add(ended.run_id)
+            return ConditionState(bool(ended), f"call {pending.ids[-1]} has no result: {state}")
+
+        self._advance_until(check, timeout)
+
+    def _advance_until(self, check: Callable[[], ConditionState], timeout: float | None) -> None:
+        """Move the clock until a condition holds."""
         end = inf if timeout is None else self._clock.skipped + timeout
-        while (ended := self._progress(pending))[0] is None:
+        while not (state := check()).done:
             if self._queue.is_paused:
                 raise Refused("the call cannot end while the local flow is paused; call resume()")
             if self._queue.next_due == inf or self._queue.next_due > end:
-                raise TimedOut(f"call {pending.ids[-1]} has no result: {ended[1]}")
+                raise TimedOut(state.sentence)
             self._run(self._queue.next_due)
-        if ended[0].failure:
-            self._seen.add(ended[0].run_id)
 
     def _progress(self, pending: PendingCall) -> tuple[Call | None, str]:
         """Return the call with the outcome, if there is one, and a sentence about the state."""
@@ -360,6 +371,18 @@ class _LocalHandle(Handle[Any]):
     async def aresult(self, timeout: Duration | None = None) -> Any:
         return self.result(timeout)
 
+    def run_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+        with self._flow._with_cause():
+            try:
+                return super().run_result(task, timeout)
+            except CallFailed as error:
+                self._flow._seen.add(calls.find(self._flow._control, error.call_id).run_id)
+                raise
+
+    def _await_run(self, timeout: float | None) -> None:
+        with self._flow._lock:
+            self._flow._advance_until(RunEnd(self._flow._control, self.id).check, timeout)
+
     def _decide(self, verdict: Verdict, comment: str) -> None:
         with self._flow._lock:
             approvals.decide(self._flow._control.for_user("python"), self.id, verdict, comment)
@@ -390,7 +413,7 @@ class _Dispatcher(sending.Dispatcher):
     def send(self, request: sending.Request) -> Handle[Any]:
         task, flow = request.task, self._flow
         options = options_of(request)
-        value = arguments(request.arguments)
+        value = payload_of(request)
         return flow._send(flow._socket(task), value, options, task)
 
     def send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:

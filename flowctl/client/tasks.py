@@ -11,7 +11,7 @@ from flowctl.client.durations import options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import arguments, payload
+from flowctl.client.values import payload, payload_of
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import NotFound
@@ -39,14 +39,14 @@ class ClusterDispatcher(Dispatcher):
         options = options_of(request)
         with within(timeout_seconds(request.timeout)):
             record = _find(session, task)
-            ids = calls.send(session.control, record, [arguments(request.arguments)], options)
+            ids = calls.send(session.control, record, [payload_of(request)], options)
         return Handle(session, to_pending_call(record, ids), record, *converters_of(task))
 
     def send_many(self, requests: Sequence[Request]) -> list[Handle[Any]]:
         """Send calls of one task with the same options; all are durable when this returns."""
         first = requests[0]
         session = self._session(first.task.app)
-        payloads = [arguments(request.arguments) for request in requests]
+        payloads = [payload_of(request) for request in requests]
         with within(timeout_seconds(first.timeout)):
             record = _find(session, first.task)
             ids = calls.send(session.control, record, payloads, options_of(first))
@@ -123,7 +123,7 @@ class ClusterDispatcher(Dispatcher):
         record = _find(session, task, is_awaited=True)
         if request.delay:
             return self.send(request)
-        requester, payloads = session.requester, [arguments(request.arguments)]
+        requester, payloads = session.requester, [payload_of(request)]
         will_wait = may_block or requester.is_idle
         pending = requester.send(record, payloads, options_of(request), will_wait=will_wait)
         return Handle(session, pending, record, *converters_of(task))

@@ -15,6 +15,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.portable.references import MARK
+from flowctl.portable.sending import Request
 from flowctl.portable.unset_marks import without_marks
 from flowctl.services.calls import json_text
 from flowctl.services.control import Control
@@ -64,6 +65,14 @@ def arguments(values: dict[str, Any]) -> Payload:
     if has_objects:
         return ObjectPayload(b"", ARGUMENTS, value=values)
     return Payload(body=body, content_type=ARGUMENTS)
+
+
+def payload_of(request: Request) -> Payload:
+    """Return the body of the message for the call of a task."""
+    if not request.is_for_join:
+        return arguments(request.arguments)
+    ((name, value),) = request.arguments.items()
+    return payload(value, name)
 
 
 def _check(value: object) -> tuple[bytes, bool]:

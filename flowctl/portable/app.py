@@ -17,11 +17,12 @@ from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
 
 from flowctl.portable import sending
 from flowctl.portable.conversion import ANY, list_of
+from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.hooks import Hooks
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.portable.signatures import Signature
 from flowctl.portable.tags import add_tags
-from flowctl.portable.tasks.approvals import PROCESSOR, Approval
+from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition
 from flowctl.portable.tasks.steps import ARGUMENTS, Step
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
     from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
     from flowctl.client.handles import Handle
-    from flowctl.portable.tasks.compositions import SingleReceiver
+    from flowctl.portable.tasks.compositions import Receiver, SingleReceiver
 
     P = ParamSpec("P")
 else:
@@ -67,6 +68,18 @@ class Context:
     """The due time of a scheduled run."""
     emit: Callable[[str, Any], None] = field(default=lambda channel, value: None, repr=False)
     """Sends a JSON value to the followers of the call, on the channel `log` or `data`."""
+
+    read_run_input: Callable[[Any], Any] | None = field(default=None, repr=False)
+
+    def run_input(self, task: Receiver[T, ..., Any]) -> T:
+        """Return the first argument of the call that began this run, which must be a call of `task`.
+
+        Raises:
+            RuntimeError: the run began elsewhere, or that input is a large value or not on record.
+        """
+        if self.read_run_input is None:
+            raise RuntimeError("a plain call of a task has no run; send it")
+        return self.read_run_input(task)  # type: ignore[no-any-return]
 
     def progress(self, value: object) -> None:
         """Report a JSON value, which `Handle.progress` returns until the next one."""
@@ -115,6 +128,22 @@ class Sender(Composable[P, R]):
     def send(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
         """Send a call without waiting for it. It is durable when this returns."""
         return sending.dispatcher().send(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    def answer(self, /, **argument: object) -> Handle[R]:
+        """Send one argument to the join of the task, such as `ship.answer(payment=paid)`; plugs bring the others."""
+        task = self._task
+        if len(argument) != 1 or "join" not in task.recipe_keys:
+            raise TypeError(
+                f"{task.name}.answer() takes one keyword argument of a task with `join`"
+            )
+        converters = task.signature.converters
+        try:
+            check_names(argument, converters, (), "argument")
+            values = convert_each(argument, {name: converters[name].dump for name in argument})
+        except Mismatch as error:
+            raise TypeError(f"{task.name}(): {error}") from None
+        request = sending.Request(task, values, is_for_join=True, **self._options)
+        return sending.dispatcher().send(request)  # type: ignore[no-any-return]
 
     def send_many(self: SingleReceiver[T, R], values: Iterable[T]) -> list[Handle[R]]:
         """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
@@ -386,6 +415,7 @@ class App:
 
         return declare if function is None else declare(function)
 
+    @overload
     def approval(
         self,
         name: str,
@@ -394,18 +424,40 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
-    ) -> Approval[T]:
+        with_approver: Literal[False] = False,
+    ) -> Approval[T, T]: ...
+    @overload
+    def approval(
+        self,
+        name: str,
+        annotation: type[T],
+        /,
+        *,
+        timeout: str | float | timedelta | None = None,
+        link: str = "",
+        with_approver: Literal[True],
+    ) -> Approval[T, Approved[T]]: ...
+    def approval(
+        self,
+        name: str,
+        annotation: Any,
+        /,
+        *,
+        timeout: str | float | timedelta | None = None,
+        link: str = "",
+        with_approver: bool = False,
+    ) -> Approval[Any, Any]:
         """Declare a step at which a person approves or rejects a value of this type.
 
-        Without a decision within `timeout`, its call fails. `link` is the address of the HTTP API, for links
-        that decide.
+        Its result is the value, or `with_approver` an `Approved` with the name of the person. Without a decision
+        within `timeout`, its call fails. `link` is the address of the HTTP API, for links that decide.
         """
-        keys = {"timeout": timeout, "link": link}
+        keys = {"timeout": timeout, "link": link, "with_approver": with_approver}
         processor = self.processors.setdefault(PROCESSOR, {})
         processor.setdefault("type", "approval")
         sockets = processor.setdefault("sockets", {})
         sockets[name] = {key: value for key, value in keys.items() if value}
-        return Approval(self, name, annotation)
+        return Approval(self, name, annotation, with_approver=with_approver)
 
     def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
         """Set the recipe keys of a processor: one that tasks name, or another, such as a gate or a pipeline."""
@@ -413,8 +465,8 @@ class App:
 
     def plug(
         self,
-        source: Task[..., Any] | Approval[Any] | str,
-        target: Task[..., Any] | Approval[Any] | str,
+        source: Task[..., Any] | Approval[Any, Any] | str,
+        target: Task[..., Any] | Approval[Any, Any] | str,
         /,
         **options: Unpack[PlugOptions],
     ) -> None:

@@ -111,7 +111,8 @@ class _Compiler:
         if origin in _MAPPINGS:
             return _mapping(origin, *(parts or [ANY, ANY]))
         if origin in (Any, object) or getattr(origin, "_fields", ()) == ("result", "plugs"):
-            return ANY  # the result of a `Route` is converted by the other members of its union
+            # The result of a plain `Route` is converted by the other members of its union.
+            return parts[0] if parts else ANY
         return self._by_name(type(None) if origin is None else origin, hint, parts)
 
     def _by_name(self, cls: Any, hint: Any, parts: list[Converter]) -> Converter:

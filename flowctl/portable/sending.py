@@ -40,6 +40,8 @@ class Request(NamedTuple):
     parent: Any = None
     """In a batch function: the context of the call that sends."""
     tags: tuple[str, ...] = ()
+    is_for_join: bool = False
+    """Whether it has only one argument, which waits for the others in the join of the task."""
 
 
 class Dispatcher(ABC):

@@ -23,6 +23,7 @@ NOT_DRAWN = {
     "makes a function fail, as the drawn failures do": "processors.memory",
     "is another name or form of a drawn key": """
         processors.open_sockets processors.sockets.csv processors.sockets.url""",
+    "only wraps the result": "processors.sockets.with_approver",
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
     "acts only after an outage of the scheduler": "processors.sockets.catchup",
     "can only have its default in a limit": "processors.sockets.limit.rate.scope",

@@ -20,6 +20,7 @@ from flowctl.model.calls.approvals import (
     new_link_token,
 )
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.values import JSON, MAX_SENT, Value
@@ -93,10 +94,13 @@ def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
         outcome.failure = Failure(type="timeout", message=f"nobody decided{waited}")
         return outcome
     outcome.printed = decision.sentence + "\n"
+    details = {"by": decision.who, "comment": decision.comment}
     if decision.verdict is Verdict.REJECTED:
-        details = {"by": decision.who, "comment": decision.comment}
         message = decision.sentence.removeprefix(f"{Verdict.REJECTED} ")
         outcome.failure = Failure(type="rejected", message=message, details=details)
         document = {"id": decision.call_id, "value": _json_value(call.input), **details}
+        outcome.result = Value(msgspec.json.encode(document))
+    elif call.route.socket.spec.with_approver:
+        document = {"id": decision.call_id, "value": msgspec.Raw(as_json(call.input)), **details}
         outcome.result = Value(msgspec.json.encode(document))
     return outcome

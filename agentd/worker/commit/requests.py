@@ -11,8 +11,12 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.celery_requests import commit_sends, remote_control
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, Unavailable
+from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
 from flowctl.portable.celery.entries import Entry
+from flowctl.portable.references import ids_in
 from flowctl.services.calls import django_results, task_records
 from flowctl.services.control import Control
 
@@ -71,6 +75,35 @@ def _read_django(serving: Serving, request: CallRequest) -> object:
     return django_results.read(serving.control, request.call.route.network, call_id)
 
 
+def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
+    """Return the socket of the first call of a run, whether its input has named arguments, and that as JSON."""
+    own = request.call.members or [request.call]
+    call = next((item for item in own if item.message.run_id == request.head), None)
+    if call is None:
+        raise Refused("a call can read only the input of its own run")
+    run_id = call.message.run_id
+    if call.message.id == CallId(run_id):
+        socket, given = call.route.socket.name, call.whole_input()
+    else:
+        socket, given = _recorded_input(serving.control, call.route.network, run_id)
+    if ids_in(body := as_json(given)):
+        raise Refused("the input of this run has a large value; pass it on as an argument instead")
+    return socket, given.content_type == ARGUMENTS, body.decode()
+
+
+def _recorded_input(control: Control, network: str, call_id: str) -> tuple[str, Value]:
+    calls = control.store.traffic.calls
+    if (given := calls.input(call_id)) is None:
+        raise Refused("the first call of this run is not on record; its task needs `track: all`")
+    first = calls.get(call_id)
+    if (
+        control.store.renaming.history().present(f"{first.network}.", first.received_at)
+        != f"{network}."
+    ):
+        raise Refused(f"this run began in another network, {first.network}")
+    return first.socket, given
+
+
 def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
     entries = serving.control.store.traffic.entries
     return entries.members(request.call.route.network, str(request.head))
@@ -94,6 +127,7 @@ _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "write": _write,
     "read": _read,
     "django": _read_django,
+    "run_input": _run_input,
     "members": _members,
     "count": _count,
     "send": _send,

@@ -132,6 +132,9 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         str,
         RecipeKey("approval: address of the HTTP API, for links that decide.", "web", "no links"),
     ] = ""
+    with_approver: Annotated[
+        bool, RecipeKey("approval: pass on `{id, value, by, comment}` instead of the value.")
+    ] = False
     limit: Annotated[
         PartitionLimit | None,
         RecipeKey("Concurrency and rate for each value of a field.", default="no limit"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -11,25 +12,38 @@ from flowctl.portable.tasks.compositions import Composable, Composition
 from flowctl.portable.tasks.steps import Step
 
 T = TypeVar("T")
+R = TypeVar("R")
 PROCESSOR = "approvals"
 
 if TYPE_CHECKING:
-    _Base = Composable[[T], T]
+    _Base = Composable[[T], R]
 else:
 
-    class _Base(Composable, Generic[T]):
+    class _Base(Composable, Generic[T, R]):
         """Python 3.8 cannot write the parameters as a list."""
 
 
-class Approval(_Base[T]):
-    """Holds a value until a person decides. Its result is that value; a rejection ends the composition."""
+@dataclass(frozen=True)
+class Approved(Generic[T]):
+    """A value that a person has approved: the result of an approval with `with_approver=True`."""
 
-    def __init__(self, app: Any, name: str, annotation: Any) -> None:
+    id: str
+    """The call of the approval."""
+    value: T
+    by: str
+    comment: str
+
+
+class Approval(_Base[T, R]):
+    """Holds a value of the type `T` until a person decides; a rejection ends the composition."""
+
+    def __init__(self, app: Any, name: str, annotation: Any, *, with_approver: bool) -> None:
         self.app = app
         self.name = name
         self.socket = f"{PROCESSOR}.{name}"
         """Its name in commands, such as `approvals.review`."""
         self._annotation = annotation
+        self._with_approver = with_approver
 
     def __repr__(self) -> str:
         return f"Approval({self.app.name + '/' + self.socket!r})"
@@ -42,9 +56,11 @@ class Approval(_Base[T]):
     @property
     def outline(self) -> tuple[Converter, Any]:
         """The converter of its result, and its app."""
-        return self.converter, self.app
+        approved: Any = Approved
+        result = converter(approved[self._annotation]) if self._with_approver else self.converter
+        return result, self.app
 
-    def s(self, value: T, /) -> Composition[T]:
+    def s(self, value: T, /) -> Composition[R]:
         """Return the approval of this value, without requesting it."""
         try:
             step = Step(self, self.converter.dump(value), "application/json")
@@ -52,7 +68,7 @@ class Approval(_Base[T]):
             raise TypeError(f"{self.name}: {error}") from None
         return Composition(step, *self.outline)
 
-    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[T]:
+    def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
         """Return the approval of the result of an earlier step."""
         if args or kwargs:
             raise TypeError(f"the approval {self.name} takes only one value")

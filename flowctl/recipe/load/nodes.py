@@ -35,7 +35,18 @@ _WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA, ProcessorType.APPROVAL}
 _LONGEST_BATCH_WAIT = 300.0
 """Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""
 _OF_APPROVALS = frozenset(
-    {"task", "link", "timeout", "retry", "rate", "queue", "priority", "webhook", "tags"}
+    {
+        "task",
+        "link",
+        "with_approver",
+        "timeout",
+        "retry",
+        "rate",
+        "queue",
+        "priority",
+        "webhook",
+        "tags",
+    }
 )
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""
@@ -111,6 +122,7 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
     for key, is_there, type_ in (
         ("routes", bool(socket.routes), ProcessorType.ROUTER),
         ("link", bool(socket.link), ProcessorType.APPROVAL),
+        ("with_approver", socket.with_approver, ProcessorType.APPROVAL),
         (
             socket.inline.kind.value if socket.inline else "",
             bool(socket.inline),

@@ -5,7 +5,7 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Any, assert_type
 
-from flowctl import App, Composition, Context, Flow, Handle, parallel
+from flowctl import App, Approved, Composition, Context, Flow, Handle, Route, parallel
 
 app = App("shop", concurrency=2, env={"A": "b"})
 
@@ -72,6 +72,11 @@ async def compose() -> None:
     assert_type(invoice.s(1) | decide, Composition[str])
     assert_type(mail.s("a") | report, Composition[str])
     app.plug(invoice, review)
+    signature = app.approval("signature", int, with_approver=True)
+    assert_type(signature.s(1), Composition[Approved[int]])
+    assert_type(Context().run_input(invoice), int)
+    assert_type(invoice.send(1).run_result(mail), int)
+    assert_type(Route(1, plugs=[mail, review, "tasks.label"]), Route[int])
 
     invoice.s("1")  # type: ignore[arg-type]
     invoice.map(["1"])  # type: ignore[list-item]

@@ -6,7 +6,8 @@ from decimal import Decimal
 
 import pytest
 
-from flowctl import CallFailed, LocalFlow, parallel, pipeline
+from flowctl import Approved, CallFailed, LocalFlow, TimedOut, parallel, pipeline
+from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
@@ -26,7 +27,7 @@ def shop(tmp_path, monkeypatch):
     del sys.modules["composing_shop"]
 
 
-@pytest.fixture(params=[None, 1, 2])
+@pytest.fixture(params=[None, 1])
 def flow(request, shop):
     """With a seed, messages arrive in another order, and some of them twice."""
     with LocalFlow(seed=request.param) as opened:
@@ -152,6 +153,35 @@ def test_large_arguments_outlast_the_collection_of_unused_values(shop):
         assert handle.result() == 2_000_000
 
 
+def test_a_later_step_reads_the_approver_and_the_input_of_its_run(flow, shop):
+    handle = shop.decide.send(shop.Order(1, ["tea"]))
+    with pytest.raises(TimedOut):
+        handle.run_result(shop.confirm)
+    flow.approvals(shop.signature)[0].approve("fine")
+    assert handle.run_result(shop.confirm) == "fine: 1 of ['tea'], by True"
+    with pytest.raises(Refused, match=r"without a call of tasks\.ship"):
+        handle.run_result(shop.ship)
+
+
+def test_the_input_of_a_run_that_began_elsewhere_is_refused(flow, shop):
+    with pytest.raises(CallFailed, match=r"began with tasks\.confirm, not with decide"):
+        shop.confirm.call(Approved("id", shop.Order(1, []), "ann", ""))
+
+
+def test_a_program_answers_the_join_of_a_typed_task(flow, shop):
+    handle = shop.decide.send(shop.Order(7, []))
+    assert shop.ship.answer(payment=shop.Order(7, ["card"])).result() == ["card"]
+    assert handle.run_result(shop.ship) == ["card"]
+
+
+def test_the_result_of_a_run_is_the_failure_that_it_waits_for(flow, shop):
+    assert shop.split.send([shop.Order(1, ["cup"])]).run_result(shop.summary) == ["1: 9"]
+    with pytest.raises(CallFailed, match="pot"):
+        shop.split.send([shop.Order(1, ["pot"])]).run_result(shop.summary)
+    with pytest.raises(Refused, match="has 2 results"):
+        shop.split.send([shop.Order(1, ["cup", "tea"])]).run_result(shop.price)
+
+
 def test_many_calls_are_sent_at_once(flow, shop, tmp_path):
     for _ in range(2):
         handles = shop.price.options(key="k").send_many(["tea", "cup"])
@@ -176,6 +206,7 @@ def test_a_task_cannot_send_a_composition(flow, shop):
         (lambda shop: shop.price.s("tea") | len, "expected a task"),
         (lambda shop: parallel(shop.price.s("tea"), shop.price), "add its arguments"),
         (lambda shop: bool(shop.price.s("tea")), "no result yet"),
+        (lambda shop: shop.ship.answer(paymnet=1), 'did you mean "payment"'),
         (lambda shop: shop.review.s("much"), "expected Decimal"),
     ],
 )

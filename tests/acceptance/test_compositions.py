@@ -1,0 +1,94 @@
+"""Compositions of tasks on real daemons, whose environment has no flowctl, also while processes are killed."""
+
+import contextlib
+import importlib
+import os
+import signal
+import sys
+from collections import Counter
+from decimal import Decimal
+
+import pytest
+
+from flowctl import CallFailed, parallel
+from tests.cluster import TIMEOUT, Cluster, until
+from tests.composing_app import SOURCE
+
+
+@pytest.fixture(scope="module", params=["embedded", "servers"])
+def cluster(request, tmp_path_factory):
+    urls = {}
+    if request.param == "servers":
+        urls["state"] = request.getfixturevalue("postgres_module_url")
+        urls["broker"] = request.getfixturevalue("rabbit_server").url
+    made = Cluster(tmp_path_factory.mktemp("home"), slots=8, **urls).start()
+    yield made
+    made.stop()
+
+
+@pytest.fixture(scope="module")
+def ledger(cluster, tmp_path_factory):
+    file = tmp_path_factory.mktemp("ledger") / "ledger"
+    file.touch()
+    return file
+
+
+@pytest.fixture(scope="module")
+def shop(cluster, ledger, tmp_path_factory):
+    project = tmp_path_factory.mktemp("project")
+    (project / "composing_shop.py").write_text(SOURCE)
+    (project / "requirements.txt").touch()
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in cluster.env.items():
+            if name.startswith("FLOWCTL_"):
+                patch.setenv(name, value)
+        patch.setenv("LEDGER", str(ledger))
+        patch.setitem(cluster.env, "LEDGER", str(ledger))
+        patch.chdir(project)
+        patch.syspath_prepend(project)
+        module = importlib.import_module("composing_shop")
+        cluster.flowctl("apply", "composing_shop:app", "--wait")
+        yield module
+        module.app.close()
+        del sys.modules["composing_shop"]
+
+
+def test_programs_and_tasks_compose(shop):
+    both = parallel(shop.price.map(["tea"]), shop.count_down.s(3))
+    assert both.call(timeout=TIMEOUT) == ([Decimal("4.5")], 0)
+    assert shop.lengths.options(timeout=TIMEOUT).call(2_000_000) == (2_000_000, 2_000_000)
+    handles = shop.price.send_many(["tea", "cup"])
+    assert [handle.result(TIMEOUT) for handle in handles] == [Decimal("4.5"), Decimal(9)]
+
+
+def test_a_later_step_reads_the_approver_and_the_input_of_its_run(cluster, shop):
+    handle = shop.decide.send(shop.Order(1, ["tea"]))
+    until(lambda: cluster.json("ls", "approvals")["items"], "the approval waits")
+    cluster.flowctl("approve", handle.id, "-m", "fine")
+    assert handle.run_result(shop.confirm, TIMEOUT) == "fine: 1 of ['tea'], by True"
+
+
+def test_each_order_is_charged_once_although_all_processes_are_killed(cluster, shop, ledger):
+    numbers = range(100, 160)
+    handle = shop.split.send([shop.Order(number, ["tea", "cup"]) for number in numbers])
+    until(lambda: "charge 1" in ledger.read_text(), "the first order is charged")
+    with cluster.control() as control:
+        for worker in cluster.workers(control):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(worker.pid, signal.SIGKILL)
+    for daemon in cluster.daemons.values():
+        daemon.kill()
+    assert handle.run_result(shop.summary, 3 * TIMEOUT) == [f"{n}: 13.5" for n in numbers]
+    finished = Counter(call.socket for call in handle.trace() if call.status == "finished")
+    assert (finished["bank.charge"], finished["tasks.price"]) == (60, 120)
+
+
+def test_a_retry_continues_the_composition_and_its_gather(cluster, shop, ledger):
+    handle = shop.split.send([shop.Order(2, ["pot", "tea"])])
+    with pytest.raises(CallFailed, match="pot"):
+        handle.run_result(shop.summary, TIMEOUT)
+    ledger.with_suffix(".repaired").touch()
+    cluster.flowctl("errors", "retry", "--all")
+    assert handle.run_result(shop.summary, TIMEOUT) == ["2: 5.5"]
+    assert ledger.read_text().splitlines().count("checkout 2") == 1
+    assert cluster.json("errors")["items"] == []
