@@ -40,7 +40,7 @@ from flowctl.portable.scalar_types import Converter
 from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.recipe.load.embedding import entry
-from flowctl.services.calls import approvals, calls, canvases, outcomes
+from flowctl.services.calls import approvals, calls, canvases, outcomes, reported_failures
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
@@ -228,10 +228,13 @@ class LocalFlow:
         return values if isinstance(task, str) else list(map(task.signature.result.load, values))
 
     def failures(self) -> list[Call]:
-        """Return the calls that failed after all retries; they no longer fail the test."""
+        """Return the calls that failed after all retries; they no longer fail the test.
+
+        If a step has failed the composition that a task returned, only the step is among them.
+        """
         found = self._calls(CallStatus.FAILED)
         self._seen.update(call.run_id for call in found)
-        return found
+        return reported_failures.without_composing_tasks(self._control, found)
 
     def check(self) -> None:
         """Raise the exception of the first failure that no error plug, `result` or `failures` has received."""

@@ -23,7 +23,8 @@ from tests.needs import WITH_DJANGO_TASKS
 FINDER = doctest.DocTestFinder()
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 PAGE = "".join(
-    (GUIDES / f"{name}.md").read_text() for name in ("python", "python-releases", "tasks")
+    (GUIDES / f"{name}.md").read_text()
+    for name in ("python", "python-releases", "tasks", "compositions")
 )
 FOR_THE_CLIENT = {"keep"}
 """What `map` and `amap` tell a handle; nobody else does."""

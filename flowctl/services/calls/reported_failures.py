@@ -53,6 +53,15 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
 
 
+def without_composing_tasks(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return these failed calls, except for tasks that have only failed with a step of their composition."""
+    of_tasks = [
+        call for call in calls if call.socket.partition(".")[2] not in ("", START, COMPLETE)
+    ]
+    steps = failed_steps(control, of_tasks)
+    return [call for call in calls if not steps.get(call.id)]
+
+
 def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the failed steps behind each of these calls that is a report, also those of inner canvases."""
     found: dict[CallId, list[Call]] = {call.id: [] for call in calls if _is_incomplete(call)}
