@@ -47,9 +47,9 @@ class _Member(Wire):
             about = head.encode("utf-8", "replace")
             self.frames += FRAME.pack(kind, len(about), len(body)) + about + body
 
-    def request(self, _call_id: str, kind: str, head: Any) -> Any:
+    def request(self, call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
         """Send a request as the batch, which is the call that runs."""
-        return self._batch["wire"].request(self._batch["id"], kind, head)
+        return self._batch["wire"].request(self._batch["id"], kind, head, waits=waits)
 
     def fail(self, error: BaseException) -> None:
         """End it with an exception."""

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any, Generic, Protocol
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
     from flowctl.model.calls.tags import Tag
-    from flowctl.portable.app import Task
 
     T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
 else:
@@ -90,6 +89,17 @@ def recorded_call(call_id: str) -> results.RecordedCall:
     if not call_id:
         raise InvalidInput("the call ID is empty")
     return results.RecordedCall(CallId(call_id))
+
+
+class DeclaredTask(Protocol[T_co]):
+    """What a handle needs of a `Task`."""
+
+    app: Any
+    socket: str
+
+    def handle(self, call_id: str) -> Handle[T_co]:
+        """Return the handle of one of its calls."""
+        ...
 
 
 class Handle(Generic[T_co]):
@@ -166,7 +176,7 @@ class Handle(Generic[T_co]):
             raise self._late(timeout) from error
         return await self._avalue()
 
-    def run_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+    def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Wait until all calls of its run have ended, and return the result that a task has in that run.
 
         Raises:
@@ -179,11 +189,9 @@ class Handle(Generic[T_co]):
         self._await_run(timeout_seconds(timeout))
         control = self._session.control
         socket = self._session.socket(f"{task.app.name}/{task.socket}")
-        call = run_results.only_call(control, self.id, socket)
-        converter = task.signature.result
-        return Handle[R](self._session, recorded_call(call.id), None, converter).result()
+        return task.handle(run_results.only_call(control, self.id, socket).id).result()
 
-    async def arun_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+    async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Return the same as `run_result`, from a thread."""
         return await in_thread(self.run_result, task, timeout)
 

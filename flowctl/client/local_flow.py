@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
-from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
+from flowctl.client.handles import Approval, DeclaredTask, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
@@ -374,7 +374,7 @@ class _LocalHandle(Handle[Any]):
     async def aresult(self, timeout: Duration | None = None) -> Any:
         return self.result(timeout)
 
-    def run_result(self, task: Task[..., R], timeout: Duration | None = None) -> R:
+    def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         with self._flow._with_cause():
             try:
                 return super().run_result(task, timeout)
