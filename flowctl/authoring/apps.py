@@ -30,6 +30,7 @@ def recipe_of_app(app: App, project: str) -> Values:
         remedy = 'name the modules that declare them: App(..., include=["shop.billing"])'
         raise InvalidInput(f"{place_of_app(app)} has no tasks", remedy=remedy)
     _check_hooks(app)
+    _check_approvals(app)
     names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
     members = [_member(app, name, project) for name in names]
     options = {key: value for key, value in app.recipe_keys.items() if key in _NETWORK_KEYS}
@@ -64,6 +65,14 @@ def _check_hooks(app: App) -> None:
                 f"executors would not load the hooks in {module}, since it has no tasks",
                 remedy=f"move them to {app.module}, or import it there instead of in `include`",
             )
+
+
+def _check_approvals(app: App) -> None:
+    for approval in app.approvals.values():
+        try:
+            _ = approval.outline
+        except Mismatch as error:
+            raise InvalidInput(f'the approval "{approval.name}": {error}') from None
 
 
 def _member(app: App, name: str, project: str) -> Member:

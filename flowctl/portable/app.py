@@ -337,6 +337,10 @@ class App:
         """By the names of their sockets."""
         self.processors: dict[str, dict[str, Any]] = {}
         self.plugs: list[tuple[object, object, dict[str, Any]]] = []
+        self.plug_positions: list[tuple[str, int, str]] = []
+        """The file, line and module that declare each plug."""
+        self.approvals: dict[str, Approval[Any, Any]] = {}
+        """By the names of their sockets."""
         self.hooks = Hooks()
 
     def __repr__(self) -> str:
@@ -457,7 +461,9 @@ class App:
         processor.setdefault("type", "approval")
         sockets = processor.setdefault("sockets", {})
         sockets[name] = {key: value for key, value in keys.items() if value}
-        return Approval(self, name, annotation, with_approver=with_approver)
+        approval: Approval[Any, Any] = Approval(self, name, annotation, with_approver=with_approver)
+        self.approvals[approval.socket] = approval
+        return approval
 
     def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
         """Set the recipe keys of a processor: one that tasks name, or another, such as a gate or a pipeline."""
@@ -473,6 +479,9 @@ class App:
         """Forward the results of a task or socket (with `on="error"` its failures) to another."""
         ends = [end.socket if isinstance(end, Approval) else end for end in (source, target)]
         self.plugs.append((ends[0], ends[1], dict(options)))
+        caller = sys._getframe(1)  # noqa: SLF001
+        module = caller.f_globals.get("__name__", "")
+        self.plug_positions.append((caller.f_code.co_filename, caller.f_lineno, module))
 
     def before_import(self, hook: Hook, /) -> Hook:
         """Run a function before `apply` or an executor imports the other modules with tasks."""

@@ -16,7 +16,9 @@ from msgspec.structs import replace
 
 from flowctl.authoring import recipe_of
 from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
-from flowctl.errors import InvalidInput
+from flowctl.authoring.positions import with_position
+from flowctl.authoring.type_checks import type_warnings
+from flowctl.errors import InvalidInput, RecipeError
 from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
@@ -127,7 +129,13 @@ def recipe(declared: App | type) -> Recipe:
     values = recipe_of_app(declared, str(project))
     for processor in values["processors"].values():
         upload_workspace(processor, project)
-    return recipes.from_values(values, place_of_app(declared), project)
+    try:
+        found = recipes.from_values(values, place_of_app(declared), project)
+    except RecipeError as error:
+        plugs = len(values["plugs"])
+        problems = tuple(with_position(declared, problem, plugs) for problem in error.problems)
+        raise RecipeError(problems, source=error.source) from None
+    return replace(found, warnings=(*found.warnings, *type_warnings(declared)))
 
 
 def project_of(app: App) -> Path:

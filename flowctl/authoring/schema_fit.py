@@ -1,0 +1,120 @@
+"""Compares the JSON Schemas that annotations give. In doubt a value fits, so that every finding is a mistake."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from flowctl.model.networks.naming import nearest
+
+_JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
+_DEEPEST = 12
+"""Levels that are compared; a type may contain itself."""
+
+
+class Schema:
+    """A schema with the definitions that it refers to."""
+
+    def __init__(self, keys: Any, definitions: Mapping[str, Any] | None = None) -> None:
+        keys = keys if isinstance(keys, dict) else {}
+        self._definitions = keys.get("$defs", {}) if definitions is None else definitions
+        if reference := keys.get("$ref"):
+            keys = self._definitions.get(reference.rpartition("/")[2], {})
+        self.keys: dict[str, Any] = keys
+
+    def inner(self, keys: Any) -> Schema:
+        """Return a schema within this one."""
+        return Schema(keys, self._definitions)
+
+    def members(self) -> list[Schema]:
+        """Return the alternatives of a union, or else the schema itself."""
+        alternatives = self.keys.get("anyOf") or self.keys.get("oneOf")
+        if not alternatives:
+            return [self]
+        return [member for keys in alternatives for member in self.inner(keys).members()]
+
+    @property
+    def types(self) -> set[str]:
+        """The JSON types of its values; empty if they are not known."""
+        if "enum" in self.keys:
+            return {_JSON_TYPES.get(type(value), "object") for value in self.keys["enum"]}
+        named = self.keys.get("type", ())
+        return {named} if isinstance(named, str) else set(named)
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """The schemas of the fields of a record."""
+        return dict(self.keys.get("properties", {}))
+
+    def __str__(self) -> str:
+        return " or ".join(sorted({kind for member in self.members() for kind in member.types}))
+
+
+def misfit(given: Schema, expected: Schema, depth: int = 0) -> str:
+    """Return why some values of a schema do not fit another one; empty if all may fit.
+
+    >>> misfit(Schema({"type": "string"}), Schema({"type": "integer"}))
+    'expected integer, got string'
+    """
+    for member in given.members() if depth < _DEEPEST else ():
+        candidates = [other for other in expected.members() if _may_share_type(member, other)]
+        if not candidates:
+            return f"expected {expected}, got {member}"
+        reasons = [next(_inner_misfits(member, other, depth + 1), "") for other in candidates]
+        if all(reasons):
+            return reasons[0]
+    return ""
+
+
+def _may_share_type(given: Schema, expected: Schema) -> bool:
+    accepted = expected.types | ({"integer"} if "number" in expected.types else set())
+    return not (given.types and expected.types) or not given.types.isdisjoint(accepted)
+
+
+def _inner_misfits(given: Schema, expected: Schema, depth: int) -> Iterator[str]:
+    if "items" in given.keys and "items" in expected.keys:
+        items = given.inner(given.keys["items"]), expected.inner(expected.keys["items"])
+        if reason := misfit(*items, depth):
+            yield f"in its items: {reason}"
+    if given.fields and expected.fields:
+        yield from _field_misfits(given, expected, depth)
+
+
+def _field_misfits(given: Schema, expected: Schema, depth: int) -> Iterator[str]:
+    for name in expected.keys.get("required", ()):
+        if name not in given.fields and given.keys.get("additionalProperties") is not True:
+            yield f'the field "{name}" is missing'
+    for name, keys in given.fields.items():
+        if name not in expected.fields:
+            if expected.keys.get("additionalProperties") is False:
+                yield f'the field "{name}" is unknown'
+        elif reason := misfit(given.inner(keys), expected.inner(expected.fields[name]), depth):
+            yield f'in the field "{name}": {reason}'
+
+
+def obstacle(schema: Schema, steps: Sequence[str]) -> str:
+    """Return why a path leads to no text or number in any value of a schema; empty if it may.
+
+    >>> obstacle(Schema({"properties": {"customer": {"type": "string"}}}), ["custmer"])
+    'there is no field "custmer" (did you mean "customer"?)'
+    """
+    reasons = [_obstacle_in_member(member, steps) for member in schema.members()]
+    return reasons[0] if all(reasons) else ""
+
+
+def _obstacle_in_member(schema: Schema, steps: Sequence[str]) -> str:
+    is_scalar = not schema.types & {"object", "array"}
+    if not steps:
+        has_value = is_scalar and schema.types != {"null"}
+        return "" if has_value else f"it leads to no text or number, but to {schema}"
+    step, *rest = steps
+    if step in schema.fields:
+        return obstacle(schema.inner(schema.fields[step]), rest)
+    if schema.fields and schema.keys.get("additionalProperties") is not True:
+        near = nearest(step, list(schema.fields))
+        return f'there is no field "{step}"' + (f' (did you mean "{near}"?)' if near else "")
+    if schema.types == {"array"}:
+        if not step.lstrip("-").isdigit():
+            return f'a list has no field "{step}"'
+        return obstacle(schema.inner(schema.keys.get("items")), rest)
+    return f'{schema} has no field "{step}"' if is_scalar and schema.types else ""

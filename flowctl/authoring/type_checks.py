@@ -1,0 +1,127 @@
+"""Finds the mistakes in an `App` that its annotations reveal: in the types across plugs, and in paths into inputs.
+
+They are warnings, because an app may work although some values would not fit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from inspect import Parameter
+from typing import Any
+
+from flowctl.authoring.positions import of_plug, of_task
+from flowctl.authoring.schema_fit import Schema, misfit, obstacle
+from flowctl.model.calls import field_paths
+from flowctl.portable.app import App, Task
+from flowctl.portable.conversion import list_of
+from flowctl.portable.scalar_types import Converter
+from flowctl.portable.signatures import schema_of
+
+_MANY = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+
+
+def type_warnings(app: App) -> list[str]:
+    """Return a sentence for each mistake, with its file and line. The recipe of the app must be valid."""
+    found = [
+        f"{of_task(task)}: {task.name}(): {mistake}"
+        for task in app.tasks.values()
+        for mistake in _path_mistakes(task)
+    ]
+    for number, (source, target, keys) in enumerate(app.plugs):
+        mistakes = _plug_mistakes(app, _socket(source), _socket(target), keys)
+        found += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
+    return found
+
+
+def _socket(end: object) -> str:
+    return str(getattr(end, "socket", end))
+
+
+def _schema(converter: Converter) -> Schema:
+    with suppress(Exception):  # libraries have types without a schema
+        return Schema(schema_of(converter))
+    return Schema({})
+
+
+def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) -> Iterator[str]:
+    given = _output(app, source) if keys.get("on", "result") == "result" else None
+    if given is None:
+        return
+    delay = keys.get("delay")
+    until = delay.get("until") if isinstance(delay, Mapping) else None
+    if until and (reason := _path_obstacle(until, {keys.get("argument", ""): given})):
+        yield f'`delay.until` "{until}" cannot match the result of {source}: {reason}'
+    given = list_of(given) if keys.get("gather") else given
+    expected = _input(app, target, keys.get("argument", ""))
+    if expected and (reason := misfit(_schema(given), _schema(expected))):
+        yield f"{target} takes {expected.name}, but its plug from {source} brings {given.name}: {reason}"
+
+
+def _output(app: App, socket: str) -> Converter | None:
+    """Return the converter of the values that leave a socket; None if it is not known."""
+    if approval := app.approvals.get(socket):
+        return approval.outline[0]
+    if (task := app.tasks.get(socket)) is None:
+        return None
+    return task.signature.yields if task.signature.is_generator else task.signature.result
+
+
+def _input(app: App, socket: str, argument: str) -> Converter | None:
+    """Return the converter of the parameter that a plug fills; None if it is not known, or if it fills several."""
+    if approval := app.approvals.get(socket):
+        return approval.converter
+    task = app.tasks.get(socket)
+    if task is None or "wait" in task.recipe_keys:
+        return None
+    named = _named_parameters(task)
+    if argument:
+        return named.get(argument)
+    parameters = task.signature.parameters
+    needs_others = any(item.default is Parameter.empty for item in parameters[1:])
+    return None if needs_others or not parameters else named.get(parameters[0].name)
+
+
+def _named_parameters(task: Task[..., Any]) -> dict[str, Converter]:
+    signature = task.signature
+    names = [item.name for item in signature.parameters if item.kind not in _MANY]
+    return {name: signature.converters[name] for name in names}
+
+
+def _path_mistakes(task: Task[..., Any]) -> Iterator[str]:
+    named = _named_parameters(task)
+    if len(named) < len(task.signature.parameters):
+        return
+    for key, path in _paths(task.recipe_keys):
+        if reason := _path_obstacle(path, named):
+            yield f'`{key}` "{path}" cannot match its input: {reason}'
+    join = task.recipe_keys.get("join")
+    path = join.get("by") if isinstance(join, Mapping) else None
+    for name, converter in named.items() if path and path != "run" else ():
+        is_required = name not in task.signature.keyword_defaults
+        if is_required and (reason := _path_obstacle(str(path), {name: converter})):
+            yield f'`join.by` "{path}" cannot match the argument {name}: {reason}'
+
+
+def _paths(keys: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the keys of a socket that name a field of its input, with their paths."""
+    for key in ("limit", "fair", "debounce"):
+        rule = keys.get(key)
+        if isinstance(rule, Mapping) and rule.get("by"):
+            yield f"{key}.by", rule["by"]
+    tags = keys.get("tags")
+    for name, path in tags.items() if isinstance(tags, Mapping) else ():
+        yield f"tags.{name}", path
+
+
+def _path_obstacle(path: str, parameters: Mapping[str, Converter]) -> str:
+    """Return why a path matches in none of these parameters, whose names it may begin with."""
+    steps = field_paths.parse(path)
+    schemas = {name: _schema(converter) for name, converter in parameters.items()}
+    reasons = [obstacle(schema, steps) for schema in schemas.values()]
+    if steps and steps[0] in schemas:
+        reasons.insert(0, obstacle(schemas[steps[0]], steps[1:]))
+    elif len(schemas) != 1:
+        fields = {name: {} for name in schemas} or {"": {}}
+        reasons.insert(0, obstacle(Schema({"type": "object", "properties": fields}), steps))
+    return reasons[0] if all(reasons) else ""
