@@ -55,13 +55,12 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
 
 
 def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
-    """Delete the dead letters of failed calls, and record these calls as cancelled; return their IDs.
+    """Record the failed calls that were not retried as cancelled, delete their dead letters, and return their IDs.
 
     Raises:
         TimedOut: the dead letter of one has not reached its queue.
     """
-    letters = _letters_by_queue(control, calls)
-    if not (chosen := [call for pairs in letters.values() for call, _ in pairs]):
+    if not (chosen := replays.not_replayed(control, calls)):
         return []
     control.may_write(Right.OPERATE, *{call.network for call in chosen})
     call_changes.check_locks(control, chosen)
@@ -69,7 +68,7 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
         subject = f"call/{call.id}"
         command = f"flowctl cancel {subject}"
         call_changes.record(control, "cancel", command, [call], subject, "cancelled")
-    _end_letters(control, letters)
+    _end_letters(control, _letters_by_queue(control, chosen))
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
     return ids

@@ -96,8 +96,9 @@ class Retention(Repository):
 def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) -> list[Any]:
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
-    A failure is kept with its dead letter. So are the first call of its run, which has the key, and the other
-    failed calls, which have a part of the state of its canvases.
+    A failure is kept with its dead letter. So are the first call of its run, which has the key, the other
+    failed calls, which have a part of the state of its canvases, and the retries, without which a failure
+    would be retried again.
     """
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
@@ -106,6 +107,7 @@ def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) ->
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
     if letters.possible:
         is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
+        is_unneeded &= CallRow.replays == ""
         where.append(is_unneeded | CallRow.run_id.not_in(_runs_with_dead_letters(letters)))
     return [*where, *within(CallRow, network=network)]
 
@@ -118,8 +120,9 @@ def _runs_with_dead_letters(letters: DeadLetterSockets) -> Any:
     needs_state = failed.run_id.in_(gathered)
     for table in (FiringRow, StreamValueRow, CanvasFailureRow):
         needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
-    # A failure that went over an error plug has outputs instead of a dead letter.
-    has_letter = socket.in_(sorted(letters.seen)) & (failed.outputs == 0)
+    # A failure that went over an error plug has outputs instead of a dead letter, unless it has expired.
+    may_have_letter = (failed.outputs == 0) | failed.error.startswith("expired:")
+    has_letter = socket.in_(sorted(letters.seen)) & may_have_letter
     return failed.select(failed.run_id).where(
         SQL(IS_UNFINISHED),
         failed.status == CallStatus.FAILED,

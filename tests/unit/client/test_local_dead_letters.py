@@ -246,9 +246,21 @@ def test_the_key_of_a_run_lasts_as_long_as_its_dead_letter(start, monkeypatch):
         assert flow.results("p.price") == [20]
 
 
-def test_a_tagged_dead_letter_is_cancelled_alone(start, monkeypatch):
+def test_a_retry_is_kept_as_long_as_its_failure(start, monkeypatch):
+    sockets = SOCKETS | {"other": "price"}
+    with start(sockets, ["each price", "each other", "price all on=error"]) as flow:
+        flow.send("p.each", [2])
+        monkeypatch.setenv("REPAIRED", "1")
+        replays.retry(flow._control, errors(flow, "p.price"))
+        flow.resume()
+        collect(flow)
+        assert listed(flow) == [("p.other", "AssertionError")]
+
+
+@pytest.mark.parametrize("plugs", [[], ["order all on=error"]])
+def test_a_tagged_failure_is_cancelled_alone(start, monkeypatch, plugs):
     sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
-    with start(sockets, ["each same", "same order"]) as flow:
+    with start(sockets, ["each same", "same order", *plugs]) as flow:
         flow.send("p.each", [{"id": 1}, {"id": 2}])
         (gone,) = tagged_cancellations.cancel(flow._control, ("order=1",), only_tagged=True)
         assert gone.calls == 1
