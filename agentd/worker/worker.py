@@ -10,10 +10,9 @@ import selectors
 from collections.abc import Collection, Sequence
 from functools import partial
 from math import inf
-from pathlib import Path
 from typing import Any
 
-from agentd.execution.identity import Identity, read_identity
+from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
@@ -25,6 +24,7 @@ from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import (
+    built_identity,
     make_executor,
     needs_new_executors,
     tasks_of,
@@ -44,14 +44,13 @@ from agentd.worker.intake.partition_demand import (
     taken_calls,
     taken_window,
 )
-from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task
+from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
-from flowctl.errors import Misconfigured
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.placement import Assignment
@@ -234,13 +233,16 @@ class Worker:
         if self._admission.assign(assignment) or has_lost_socket(before, assignment):
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
-        self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
         self._stable.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
+        self._consume()
 
     def _set_intake(self, queues: frozenset[str]) -> None:
         self._partitions.queues = queues
         self._set_prefetch()
+        self._consume()
+
+    def _consume(self) -> None:
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
 
     def _set_up_executors(self, assignment: Assignment) -> None:
@@ -254,6 +256,7 @@ class Worker:
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
+            self._triage.unloaded |= new_tasks(before or assignment, assignment)
             if before and has_new_partitioned_task(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
@@ -273,14 +276,7 @@ class Worker:
     def _take_project(self, generation: int) -> bool:
         """Change to the project files of a generation, once they are built; return whether executors lack them."""
         old = self._identity
-        if old.generation in (-1, generation):
-            return False
-        try:
-            new = read_identity(str(Path(old.status).with_suffix(".json")))
-        except Misconfigured as error:
-            log.warning("%s", error)
-            return False
-        if new.generation != generation:
+        if old.generation in (-1, generation) or not (new := built_identity(old, generation)):
             return False
         self._identity, self._reporter.project_generation = new, generation
         return new.paths != old.paths or self._reporter.executor_generation != generation
@@ -458,6 +454,8 @@ class Worker:
         self._reporter.set_start_error("")
         self._code.ready()
         self._partitions.has_loaded = True
+        self._triage.unloaded.clear()
+        self._consume()
         self._stable.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
             self._admission.tasks = tasks

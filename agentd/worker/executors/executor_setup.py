@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from functools import partial
 from pathlib import Path
@@ -18,7 +19,7 @@ from agentd.containers.setup import (
     python_command,
 )
 from agentd.execution.frames import Kind
-from agentd.execution.identity import Identity
+from agentd.execution.identity import Identity, read_identity
 from agentd.execution.launch import PROGRAM, spawn
 from agentd.execution.os_user import OsUser, check_access, find_user, make_scratch, share
 from agentd.execution.variables import executor_variables
@@ -33,6 +34,7 @@ from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOpti
 from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.executors.value_folder import ValueFolder
 from flowctl.clock import Clock
+from flowctl.errors import Misconfigured
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
@@ -109,6 +111,16 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
         return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
     # The names in running code keep the scopes of their keys.
     return setup_of(replace(before, names=after.names), identity) != setup_of(after, identity)
+
+
+def built_identity(present: Identity, generation: int) -> Identity | None:
+    """Return the identity with the project files of a generation; None until the agent has built them."""
+    try:
+        new = read_identity(str(Path(present.status).with_suffix(".json")))
+    except Misconfigured as error:
+        logging.getLogger(__name__).warning("%s", error)
+        return None
+    return new if new.generation == generation else None
 
 
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:

@@ -15,6 +15,12 @@ def has_new_partitioned_task(before: Assignment, after: Assignment) -> bool:
     return not _partitioned_tasks(after) <= _partitioned_tasks(before)
 
 
+def new_tasks(before: Assignment, after: Assignment) -> set[str]:
+    """Return the functions that a worker has to load before it knows their parameters."""
+    known = {socket.spec.task for socket in before.sockets}
+    return {socket.spec.task for socket in after.sockets if socket.spec.task} - known
+
+
 def _forms(assignment: Assignment) -> set[tuple[str, str, bool]]:
     return {(own.name, own.spec.task, bool(own.spec.batch)) for own in assignment.sockets}
 

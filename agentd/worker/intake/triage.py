@@ -67,6 +67,8 @@ class Triage:
         """By the queue, or the part of one, that is consumed."""
         self.separate: frozenset[str] = frozenset()
         """The sockets with a separate lane."""
+        self.unloaded: set[str] = set()
+        """New functions, whose queues wait: without its parameters, a join would run with one argument."""
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment."""
@@ -88,7 +90,11 @@ class Triage:
     def lanes(self) -> dict[str, str]:
         """Return the subscription of the `Consumer` for each queue."""
         ordered = sorted(self.routes.items(), key=lambda item: item[1].rank)
-        return {queue: ranked_lane(lane_of(route), route.rank) for queue, route in ordered}
+        return {
+            queue: ranked_lane(lane_of(route), route.rank)
+            for queue, route in ordered
+            if route.socket.spec.task not in self.unloaded
+        }
 
     def sort(
         self,

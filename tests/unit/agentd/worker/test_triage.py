@@ -43,6 +43,13 @@ def test_worker_consumes_the_queues_of_its_sockets_and_inbound_plugs() -> None:
     assert intake().queues() == {"shop.parse.rows", INBOUND.queue, FILL.queue}
 
 
+def test_the_queues_of_a_function_wait_until_it_is_loaded() -> None:
+    triage = intake()
+    assert triage.lanes().keys() == triage.queues()
+    triage.unloaded = {socket().spec.task}
+    assert triage.lanes() == {}
+
+
 def test_a_new_message_becomes_a_call_with_the_plugs_of_its_socket() -> None:
     (call,) = intake().sort([delivery()], {}).calls.values()
     assert (call.message.id, call.state) == ("c1", CallState.RECEIVED)
