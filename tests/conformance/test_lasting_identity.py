@@ -181,6 +181,7 @@ def test_a_value_under_a_former_name_returns_after_its_sender_has_confirmed_it(
     control: Control, shop: str
 ) -> None:
     store, socket = control.store, f"{shop}.tasks.pay"
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
     sent = Outgoing(queue=socket, message=stores.message("value"))
     database = store.flows.database
     database.run(lambda: put(database, [("sender", sent)]), Mode.WRITE)
@@ -189,6 +190,24 @@ def test_a_value_under_a_former_name_returns_after_its_sender_has_confirmed_it(
     store.traffic.outbox.mark_sent([sent])
     assert store.renaming.return_values([socket]) == 1
     assert store.traffic.outbox.unsent_owners([socket]) == {"value": "value"}
+
+
+def test_the_values_of_a_present_socket_do_not_return(control: Control, shop: str) -> None:
+    join(control, shop)
+    assert control.store.renaming.return_values([f"{shop}.tasks.pay"]) == 0
+
+
+def test_a_value_of_a_worker_with_the_former_name_meets_its_partner(
+    control: Control, shop: str
+) -> None:
+    join(control, shop)
+    socket = sockets.find(control, f"{shop}/tasks.pay")
+    renaming.rename_processor(control, f"{shop}/tasks", "bank")
+    slot = Slot(socket=socket.queue, key="", argument="b", message=stores.message("other"))
+    call = stores.call("other", network=shop, socket="tasks.pay", status=CallStatus.WAITING)
+    late = Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"), socket_id=socket.id)
+    pair = control.store.traffic.joins.arrive([late])["other"]
+    assert [value.message.id for value in pair] == ["value", "other"]
 
 
 def test_a_move_does_not_separate_gathered_values(control: Control, shop: str) -> None:

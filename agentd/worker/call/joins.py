@@ -121,6 +121,7 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         absences=tuple(item.route.tickets(message).pass_on(message, ())) if is_latest else (),
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
         takes=() if item.route.waits else takes(arguments),
+        socket_id=item.route.socket.id,
     )
 
 
@@ -254,7 +255,9 @@ def _collected_arrival(
     call = waiting_record(route, message, received_at=item.received_at)
     if collector.has_timeout and message.content_type == ABSENT:
         call = structs.replace(call, status=CallStatus.JOINED)
-    return structs.replace(collected(collector, ticket, slot, call), needs=needed)
+    return structs.replace(
+        collected(collector, ticket, slot, call), needs=needed, socket_id=route.socket.id
+    )
 
 
 def _slot(item: ActiveCall, key: str, argument: str) -> Slot:

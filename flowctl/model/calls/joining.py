@@ -125,6 +125,8 @@ class Arrival(Struct, frozen=True, kw_only=True):
     """gather: it has `on_failure: fail`."""
     absences: tuple[Outgoing, ...] = ()
     """latest: what is sent if the value starts no call."""
+    socket_id: str = ""
+    """The socket, which may have got another name than that in `slot`."""
 
     @property
     def is_fork(self) -> bool:

@@ -17,6 +17,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, Processor, SocketSpec
 from flowctl.model.networks.name_history import covers
 from flowctl.model.networks.naming import parked_queue
+from flowctl.model.networks.waits import JoinMode
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
@@ -117,10 +118,15 @@ def order_warnings(control: Control, since: datetime) -> list[str]:
 
 def _order_notes(renamed: Mapping[str, SocketSpec]) -> list[str]:
     """Return a warning if sockets that get other queues depend on the order of their messages."""
-    if not (names := sorted(name for name, spec in renamed.items() if spec.keeps_order)):
+    if not (names := sorted(name for name, spec in renamed.items() if _needs_order(spec))):
         return []
     danger = f"calls of {first_of(names)} that are sent during this change may run out of order"
     return [f"{danger}; stop their senders meanwhile if that matters"]
+
+
+def _needs_order(spec: SocketSpec) -> bool:
+    is_paired_by_order = spec.join.by_arrival or spec.join.mode is JoinMode.LATEST
+    return spec.keeps_order or is_paired_by_order
 
 
 def present_names(control: Control, names: Sequence[str]) -> dict[str, str]:

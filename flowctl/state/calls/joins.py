@@ -19,6 +19,7 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import Any
 
+from msgspec import structs
 from peewee import SQL, Case, fn
 
 from flowctl.errors import StateDenied
@@ -42,7 +43,7 @@ from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
-from flowctl.state.db.place_locks import lock_places
+from flowctl.state.db.place_locks import lock_places, lock_socket_names
 from flowctl.state.db.rows import exactly, load, update
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
@@ -61,6 +62,7 @@ _BETWEEN = (
 _FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 _LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
 _PLACE = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
+_QUEUE = "SELECT id, queue FROM socket WHERE id = {0}"
 _WAITING = f"SELECT id FROM call WHERE id = {{0}} AND status = '{CallStatus.WAITING}'"
 _OLDEST = (
     "SELECT seq, call_id, socket, key, argument, message FROM slot"
@@ -78,6 +80,7 @@ class Joins(Repository):
         The values have the order of `needs`, followed by other present arguments; those of a gather
         have the order of their indexes. A repeated value gets the same answer again.
         """
+        arrivals = _under_present_names(self.database, arrivals)
         lock_places(
             self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals}
         )
@@ -211,6 +214,18 @@ class Joins(Repository):
         """Return the waiting values of one join, oldest first."""
         where, order = exactly(SlotRow, socket=socket, key=key), (SlotRow.seq,)
         return load(self.database, Slot, SlotRow, *where, order=order, limit=limit)
+
+
+def _under_present_names(database: Database, arrivals: Sequence[Arrival]) -> list[Arrival]:
+    """Return values for the joins that have followed their sockets, whose workers may not know the new names yet."""
+    lock_socket_names(database, is_changing=False)
+    names = dict(look_up(database, _QUEUE, sorted({(arrival.socket_id,) for arrival in arrivals})))
+    return [
+        arrival
+        if (name := names.get(arrival.socket_id, arrival.slot.socket)) == arrival.slot.socket
+        else structs.replace(arrival, slot=structs.replace(arrival.slot, socket=name))
+        for arrival in arrivals
+    ]
 
 
 def _is_of_stream(message: Message, ticket: Gather) -> bool:

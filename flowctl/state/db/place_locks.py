@@ -19,3 +19,10 @@ def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
             " FROM unnest(%s) WITH ORDINALITY AS places (place, n) ORDER BY n",
             (names,),
         )
+
+
+def lock_socket_names(database: Database, *, is_changing: bool) -> None:
+    """Keep a renaming of waiting values apart from the arrival of new ones, which do not wait for each other."""
+    if database.driver.lock:
+        function = "pg_advisory_xact_lock" if is_changing else "pg_advisory_xact_lock_shared"
+        database.execute(f"SELECT {function}(hashtextextended('names of sockets', 0))")

@@ -19,7 +19,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.place_locks import HELD, lock_places
+from flowctl.state.db.place_locks import HELD, lock_places, lock_socket_names
 from flowctl.state.db.rows import count, delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import (
@@ -189,6 +189,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         present = SocketRow.select(SocketRow.queue)
         return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
 
+    lock_socket_names(database, is_changing=True)
     for table in (SlotRow, GatheringRow, FiringRow):
         rename_in(database, table.socket, old, new, *is_of_present(table.socket))
     lock_places(database, [(HELD, old.partition(".")[0])])

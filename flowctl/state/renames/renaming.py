@@ -36,6 +36,7 @@ from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import is_confirmed, put
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.place_locks import lock_socket_names
 from flowctl.state.db.rows import (
     bump_revision,
     count,
@@ -229,8 +230,12 @@ class Renaming(Repository):
     def return_values(self, sockets: Sequence[str]) -> int:
         """Send values back to their queues that were joined under these former names; return their number.
 
-        A worker stores such values until it has read the new name of its socket.
+        A worker of 0.5.0 stores such values until it has read the new name of its socket.
         """
+        lock_socket_names(self.database, is_changing=False)
+        # An undo may have returned one of these names since the caller has read them.
+        present = {name for (name,) in select(self.database, [SocketRow.queue])}
+        sockets = [name for name in sockets if name not in present]
         found = [
             value
             for some in chunks(sockets)
