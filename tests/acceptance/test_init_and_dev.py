@@ -11,6 +11,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+import requests
 
 from flowctl.config.paths import find_paths
 from flowctl.errors import InvalidInput
@@ -122,11 +123,20 @@ def test_dev_follows_a_new_project(tmp_path: Path) -> None:
         await_line("is ready", 2)
         assert greet() == '"Hallo, Ada!"'
         assert len(workers()) == 1
+        tasks.write_text(
+            code + "\n@app.task(webhook=True)\ndef paid(n: int) -> None: print('paid', n)\n"
+        )
+        await_line("webhook tasks.paid: POST ")
+        (address,) = re.findall(r"POST (http://127\.0\.0\.1:\S+)", log.read_text())
+        assert requests.post(address, json=7, timeout=60).status_code == 200
+        await_line("paid 7")
         daemons = local_daemons.alive(find_paths({"FLOWCTL_HOME": f"{home}/data/dev/shop"}))
     finally:
         dev.send_signal(signal.SIGHUP)
         dev.wait(120)
     assert dev.returncode == 0
+    with pytest.raises(requests.ConnectionError):
+        requests.post(address, json=8, timeout=60)
     assert [local_daemons.is_alive(daemon) for daemon in daemons] == [False, False]
     assert not (tmp_path / "live").exists()
     assert 'context = "live"' in (home / "config.toml").read_text()

@@ -181,7 +181,8 @@ def dev(
     """Run a project in a private instance, and apply each saved change.
 
     It uses none of your clusters. Other programs reach it through the context NETWORK-dev, which it adds:
-    `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. Without a terminal, it prints the log.
+    `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. It serves the webhooks on this machine, and prints their
+    addresses. Without a terminal, it prints the log.
     """
     from flowctl.cli.commands.logs import print_lines
     from flowctl.services.local import dev as service

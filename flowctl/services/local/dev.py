@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import astuple
 from itertools import islice
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from flowctl.config import dev_instances
 from flowctl.config.contexts import Context
 from flowctl.config.settings import Settings, load
-from flowctl.errors import FlowError
+from flowctl.errors import FlowError, Misconfigured
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.snapshots import MAX_FILES
@@ -26,6 +26,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.hosts import local_daemons
 from flowctl.services.local import run_recipe
+from flowctl.services.local.dev_webhooks import WebhookServer
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
 from flowctl.services.logs import logs
 from flowctl.services.networks import applying, embedded_recipes
@@ -200,10 +201,17 @@ class _Watcher:
         self._since: health.Before | None = None
         """The state before the latest change, until its outcome is known."""
         self._began, self._waits_for = control.clock.monotonic(), ""
+        self._warnings: Sequence[str] = ()
+        """Those of the latest change; only new ones are reported."""
+        self._webhooks = WebhookServer(control)
         self.stop = threading.Event()
 
     def run(self) -> None:
         """Follow the files until `stop` is set."""
+        with closing(self._webhooks):
+            self._watch()
+
+    def _watch(self) -> None:
         pause, clock = _PAUSE, self._control.clock
         while not self.stop.wait(pause):
             began, before = clock.monotonic(), self._stamps
@@ -227,8 +235,10 @@ class _Watcher:
         self._recipe = recipe
         recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
-        for warning in plans[0].warnings if is_first else ():
-            self._report(Status(f"warning: {warning}"))
+        for warning in plans[0].warnings:
+            if warning not in self._warnings:
+                self._report(Status(f"warning: {warning}"))
+        self._warnings = plans[0].warnings
         for note in plans[0].recipe.notes if is_first else ():
             self._report(Status(f"harmless: {note}"))
         since = health.before(control)
@@ -245,12 +255,22 @@ class _Watcher:
         state = health.check_network(self._control, self._recipe.spec.name, since)
         if state.done:
             self._since = None
-            self._report(Status(f"{self._recipe.spec.name} is ready after {self._seconds:.1f} s"))
+            self._report_ready(self._recipe.spec.name)
         elif self._seconds > 3:
             self._reader.prepare()
             if state.sentence != self._waits_for:
                 self._waits_for = state.sentence
                 self._report(Status(f"waiting: {state.sentence}"))
+
+    def _report_ready(self, network: str) -> None:
+        ready = f"{network} is ready after {self._seconds:.1f} s"
+        try:
+            addresses = self._webhooks.addresses(network)
+        except Misconfigured as error:
+            self._report(Status(f"{ready}, but {error.message}", is_error=True))
+            return
+        hooks = [f"webhook {name}: POST {address}" for name, address in addresses.items()]
+        self._report(Status("; ".join([ready, *hooks])))
 
     @property
     def _seconds(self) -> float:
