@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from types import SimpleNamespace
 from typing import Any
 
 import kombu
@@ -15,6 +16,7 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import Misconfigured
 from flowctl.portable.celery import description
 from flowctl.portable.celery.differences import other_applications
+from flowctl.portable.celery.other_brokers import overriding_url
 
 
 def application(**settings: Any) -> Celery:
@@ -55,6 +57,19 @@ def test_a_url_that_overrides_the_transport_is_refused(name: str, monkeypatch) -
     monkeypatch.setattr(description, "_load", lambda _target: app)
     with pytest.raises(LookupError, match=message):
         description.describe("shop")
+
+
+@pytest.mark.parametrize(
+    ("namespace", "name"), [("CELERY", "CELERY_BROKER_URL"), ("JOBS", "JOBS_BROKER_URL")]
+)
+def test_the_refusal_names_the_setting_with_its_namespace(namespace: str, name: str) -> None:
+    app = Celery("shop", set_as_current=False)
+    settings = {
+        name: "memory+memory://",
+        f"{namespace}_BROKER_TRANSPORT": "flowctl.celery:Transport",
+    }
+    app.config_from_object(SimpleNamespace(**settings), namespace=namespace)
+    assert overriding_url(app).endswith(f"remove {name}")
 
 
 def test_a_task_over_another_connection_is_logged(caplog: pytest.LogCaptureFixture) -> None:

@@ -20,13 +20,22 @@ def overriding_url(app: Any) -> str:
     """Return an error message if a URL replaces flowctl's transport; else an empty text."""
     for setting in _URL_SETTINGS if uses_flowctl(app) else ():
         if scheme := scheme_with_transport(getattr(app.conf, setting)):
-            variable = f"CELERY_{setting.upper()}"
-            name = variable if os.environ.get(variable) else setting
+            name = _written_name(app, setting)
             return (
                 f'{name} begins with "{scheme}://", which overrides broker_transport, so tasks go to '
                 f"that broker instead of flowctl: remove {name}"
             )
     return ""
+
+
+def _written_name(app: Any, setting: str) -> str:
+    """Return the name of a setting as the user wrote it: a variable, or with the namespace of Django's settings."""
+    variable = f"CELERY_{setting.upper()}"
+    if os.environ.get(variable):
+        return variable
+    written = app.loader.conf or ()
+    names = f"{app.namespace}_{setting}".upper(), setting.upper()
+    return next((name for name in names if name in written), setting)
 
 
 def scheme_with_transport(urls: Any) -> str:
