@@ -103,6 +103,14 @@ def again(self):
 
 
 @app.task(bind=True)
+def return_after_retry(self, value, countdown, path):
+    note(self.request.retries, path)
+    if self.request.retries < 2:
+        self.retry(countdown=countdown, throw=False)
+    return value
+
+
+@app.task(bind=True)
 def replaced(self, x):
     raise self.replace(chain(add.s(x, 1), group(add.s(10), add.s(20)), total.s()))
 

@@ -128,6 +128,12 @@ def send_in_thread(queue: str) -> list[str]:
     return sent
 
 
+@app.task(name="send_to_queues")
+def send_to_queues(path: str, *queues: str) -> None:
+    for queue in queues:
+        write.apply_async((queue,), {"path": path}, queue=queue)
+
+
 @app.task(name="wait_for_child")
 def wait_for_child() -> Any:
     return add.apply_async((1, 2), queue="threads").get(disable_sync_subtasks=False)

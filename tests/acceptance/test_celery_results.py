@@ -79,6 +79,18 @@ def test_values_return_as_they_were_sent(tasks: Any, value: object) -> None:
     assert result.state == "PENDING"
 
 
+@pytest.mark.quick
+def test_a_task_that_returns_after_retry_succeeds_and_runs_again(
+    tasks: Any, tmp_path: Path
+) -> None:
+    for value in 10, "x" * (2 << 20):
+        result = tasks.return_after_retry.delay(value, 3600, str(tmp_path / "later"))
+        assert result.get(TIMEOUT) == value
+    result = tasks.return_after_retry.delay(10, 0, str(tmp_path / "now"))
+    until(lambda: lines(tmp_path / "now") == ["0", "1", "2"], "both retries have run")
+    assert result.get(TIMEOUT) == 10
+
+
 def test_failure_has_its_class_and_fails_the_rest_of_the_chain(tasks: Any, tmp_path: Path) -> None:
     errback = tasks.on_error.s(str(tmp_path / "errors"))
     last = chain(tasks.fail.s(), tasks.add.s(1)).on_error(errback).delay()

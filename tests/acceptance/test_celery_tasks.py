@@ -296,9 +296,15 @@ def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> 
     (child,) = result.get(TIMEOUT)
     assert ended(child).parent == ended(child).run_id == call_id_of(result.id)
     until(lambda: lines(tmp_path / "notes") == [f"({[child]},)"], "the link has run")
-    failure = ended(tasks.send_in_thread.delay("unknown").id).failure
-    assert failure
-    assert 'the queue "unknown": it is not applied' in failure.message
+
+
+@pytest.mark.quick
+def test_a_send_to_an_unknown_queue_raises_and_keeps_the_others(tasks: Any, tmp_path: Path) -> None:
+    notes = tmp_path / "notes"
+    result = tasks.send_to_queues.delay(str(notes), "celery", "threads", "unknown")
+    with pytest.raises(RuntimeError, match='the queue "unknown": it is not applied'):
+        result.get(TIMEOUT)
+    until(lambda: sorted(lines(notes)) == ["('celery',)", "('threads',)"], "the others have run")
 
 
 @pytest.mark.quick

@@ -37,6 +37,8 @@ class Outbox:
         self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
         self._flushed: set[str] = set()
         """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
+        self._reachable: set[str] = set()
+        """The sockets for which the worker has a receiver."""
         self._lock = threading.RLock()
 
     def add(self, message: TaskMessage | Enqueued) -> None:
@@ -45,6 +47,8 @@ class Outbox:
         body, request = encode(message.value).encode(), self._request
         is_later = message.value.get(CELERY, {}).get("retries", 0) > request["retries"]
         with self._lock:
+            if not self.is_immediate:
+                self._check_queue(message)
             if is_later and message.task_id == request["id"] and self.retry is None:
                 self.retry = message
                 return
@@ -76,10 +80,29 @@ class Outbox:
                 self._waiting += ready
                 raise
 
+    def detach_retry(self) -> None:
+        """Make the next attempt a call of its own, so that this one can finish with its result."""
+        with self._lock:
+            if self.retry:
+                self._waiting.append((self.retry, encode(self.retry.value).encode()))
+                self.retry = None
+
     def raise_refusal(self) -> None:
         """Raise the error of the first immediate send that the worker has refused."""
         if self._refusal:
             raise self._refusal
+
+    def _check_queue(self, message: TaskMessage | Enqueued) -> None:
+        """Raise RuntimeError if a task's queue is not applied; the worker would refuse all sends with it."""
+        socket, own = self.prefix + message.socket, self.call["context"]["socket"]
+        if socket in self._reachable or socket.partition(".")[0] == own.partition(".")[0]:
+            return
+        refusal = ""
+        with suppress(RuntimeError):  # a worker of 0.5.0 does not know this request
+            refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
+        if refusal:
+            raise RuntimeError(refusal)
+        self._reachable.add(socket)
 
     def _commit_alone(self, message: TaskMessage | Enqueued, body: bytes) -> None:
         try:

@@ -82,6 +82,8 @@ class TaskRun:
             self._end(error, states.FAILURE)
             raise
         state, value = (info.state, info.retval) if info else (states.SUCCESS, result)
+        if state == states.SUCCESS:
+            self.outbox.detach_retry()
         outcome = self._end(value, state)
         if self.outbox.retry or state == states.RETRY:
             self._retry(value if state == states.RETRY else None, result)

@@ -75,7 +75,7 @@ def sent_calls(
     for index, send in enumerate(sends):
         # Celery and Django choose among the present queues.
         moved = None if send.task_id else names.present.get(send.socket)
-        socket = moved or _target(send, network, queues)
+        socket = moved or target_of(send, network, queues)
         queue = queues[socket]
         # From the name in the code, as its executor has derived the ID.
         scope = f"{network}.{send.socket}"
@@ -124,13 +124,13 @@ def next_input(
 ) -> tuple[str, Message]:
     """Return the queue and the message of an attempt that the function has sent; raises NoTarget."""
     body, priority = send.arguments.encode(), send.priority or attempt.priority
-    return queues[_target(send, network, queues)], structs.replace(
+    return queues[target_of(send, network, queues)], structs.replace(
         attempt, body=body, content_type=ARGUMENTS, argument="", together="", priority=priority
     )
 
 
-def _target(send: Send, network: str, queues: Mapping[str, str]) -> str:
-    """Return the socket that receives a send."""
+def target_of(send: Send, network: str, queues: Mapping[str, str]) -> str:
+    """Return the socket that receives a send; raises NoTarget."""
     socket = receiver_of(send.socket, queues) if send.task_id else send.socket
     if socket in queues:
         return socket

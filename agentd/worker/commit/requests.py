@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.sent_calls import NoTarget, Send, target_of
 from agentd.worker.commit.celery_requests import commit_sends, remote_control
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, Unavailable
@@ -86,6 +87,16 @@ def _count(serving: Serving, request: CallRequest) -> object:
         raise Refused(f'the account of this agent may not count the queue "{queue}"') from error
 
 
+def _check(_serving: Serving, request: CallRequest) -> str:
+    """Return why a send has no receiver; an empty text if it has one."""
+    route = request.call.route
+    try:
+        target_of(decoding.convert(request.head, Send), route.network, route.queues)
+    except NoTarget as error:
+        return error.message
+    return ""
+
+
 def _send(serving: Serving, request: CallRequest) -> None:
     serving.publish(commit_sends(serving.control, request.call, request.head))
 
@@ -96,6 +107,7 @@ _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "django": _read_django,
     "members": _members,
     "count": _count,
+    "check": _check,
     "send": _send,
     "control": lambda serving, request: remote_control(serving.control, request.call, request.head),
 }

@@ -159,6 +159,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
             kind, _, message = record.error.partition(": ")
             details, result = {}, exception_of(kind, message)
             state = states.REVOKED if kind in _REVOKED else states.FAILURE
+        elif record.state == DETAILS:  # of a result that is not recorded
+            return None
         else:
             return self.meta_from_decoded(stored) if stored else None
         done = datetime.fromtimestamp(record.finished_at / 1e6, timezone.utc).isoformat()
