@@ -323,7 +323,8 @@ class Flow:
             NotFound: it lacks one of `sockets`.
             Denied: the account may not read inputs and results.
         """
-        control, found = self._session.control, local.read_one(recipe)
+        control = self._session.control
+        found = local.read_one(recipe, control)
         self._refuse_other(found)
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),

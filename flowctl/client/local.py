@@ -69,9 +69,11 @@ def read(
     return python_flows.read(str(recipe), control=control)
 
 
-def read_one(recipe: str | PathLike[str] | NetworkSpec | App | type) -> Recipe:
+def read_one(
+    recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
+) -> Recipe:
     """Return the same as `read`, which must be one recipe."""
-    found = read(recipe)
+    found = read(recipe, control)
     if len(found) != 1:
         raise InvalidInput(f"{recipe} contains {len(found)} recipes", remedy="name one of them")
     return found[0]

@@ -24,6 +24,7 @@ from flowctl.planning.schedule import latest, times_between
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.messages import unpack_arguments
 from flowctl.portable.celery.schedules import add_schedules, times_of
+from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.schedules import cron_problem
 
 NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
@@ -41,14 +42,19 @@ def application(**settings: Any) -> Celery:
     return app
 
 
-def socket_of(entry: Any) -> tuple[str, dict[str, Any]]:
-    return entry.options.get("queue", "celery"), {"task": entry.task}
-
-
 def sockets(app: Celery) -> tuple[dict[str, Any], list[str]]:
     processors = defaultdict(dict, celery={"shop-add": {"task": "shop.add"}})
-    remarks = add_schedules(app, processors.__getitem__, socket_of)
-    return {f"{p}.{s}": keys for p in processors for s, keys in processors[p].items()}, remarks
+    entries = []
+
+    def add_entry(entry: Any, keys: dict[str, Any]) -> None:
+        queue = entry.options.get("queue", "celery")
+        processors.setdefault(queue, {})
+        entries.append(BeatEntry(entry.name, queue, {"task": entry.task, **keys}))
+
+    remarks = add_schedules(app, processors.__getitem__, add_entry)
+    values = {name: {"sockets": own} for name, own in processors.items()}
+    found = with_entries(values, entries, (), (), pytest.fail)
+    return {f"{p}.{s}": keys for p in found for s, keys in found[p]["sockets"].items()}, remarks
 
 
 def our_times(times: crontab, start: datetime, count: int) -> list[datetime]:
@@ -118,7 +124,7 @@ def test_a_scheduled_task_ignores_its_result_as_a_sent_one_does() -> None:
     entries = {"a": {"task": "shop.add", "schedule": 5}}
     found, _ = sockets(application(beat_schedule=entries, task_ignore_result=True))
     details = found["celery.shop-add"]["payload"]["$celery"]
-    assert details == {"task": "shop.add", "ignore_result": True}
+    assert details == {"task": "shop.add", "beat_entry": "a", "ignore_result": True}
 
 
 def test_entries_become_sockets_with_their_arguments_and_options() -> None:
@@ -133,7 +139,8 @@ def test_entries_become_sockets_with_their_arguments_and_options() -> None:
     app.add_periodic_task(crontab(0, 4), app.signature("shop.add", (7,)), name="nightly")
     found, remarks = sockets(app)
     payloads = {name: unpack_arguments(keys.pop("payload")) for name, keys in found.items()}
-    assert payloads["celery.shop-add"] == ([1], {"y": 2}, {"task": "shop.add", "expires": 30})
+    details = {"task": "shop.add", "beat_entry": "first", "expires": 30}
+    assert payloads["celery.shop-add"] == ([1], {"y": 2}, details)
     assert payloads["celery.nightly"][0] == [7]
     assert found == {
         "celery.shop-add": {"task": "shop.add", "every": 120},

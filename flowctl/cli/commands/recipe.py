@@ -30,6 +30,7 @@ from flowctl.services.object_names import the_network
 
 if TYPE_CHECKING:
     from flowctl.model.calls.comparisons import Comparison
+    from flowctl.model.networks.flow import NetworkSpec
 
 plan_app = command_app()
 apply_app = command_app()
@@ -399,7 +400,12 @@ def _read(
         print_message(session.flags, f"importing {celery or django}")
         with session.control() as control:
             return python_flows.read(place, control=control)
-    return python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
+
+    def applied(network: str) -> NetworkSpec | None:
+        with session.control() as control:
+            return recipes.find_applied(control, network)
+
+    return python_flows.read(place, stdin=read_stdin() if place == "-" else b"", applied=applied)
 
 
 def show_plans(

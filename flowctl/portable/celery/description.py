@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+import socket
 from collections import defaultdict
 from typing import Any, Iterable
 
@@ -23,6 +25,8 @@ def describe(target: str) -> dict[str, Any]:
     Raises:
         LookupError: it has no tasks, or its senders would not reach flowctl.
     """
+    # A crontab that is drawn at the import must not change with each plan, but may between installations.
+    random.seed(socket.gethostname())
     app = _load(target)
     if problem := overriding_url(app):
         raise LookupError(problem)
@@ -51,13 +55,15 @@ def describe(target: str) -> dict[str, Any]:
     for task in tasks:
         if name_of(task.name) not in {*shared, OTHER_TASKS}:
             processors[name_of(routed[task.name])]["sockets"][name_of(task.name)] = _socket(task)
-    warnings += _schedules_and_differences(app, tasks, processors)
+    entries: list[dict[str, Any]] = []
+    warnings += _schedules_and_differences(app, tasks, processors, entries)
     is_named = app.main and app.main != "__main__"
     return {
         "network": name_of(app.main if is_named else target.replace(":", ".").partition(".")[0]),
         "default": name_of(conf.task_default_queue),
         "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
         "processors": processors,
+        "entries": entries,
         "warnings": [text for text in warnings if not isinstance(text, Harmless)],
         "notes": [text for text in warnings if isinstance(text, Harmless)],
     }
@@ -80,8 +86,10 @@ def _load(target: str) -> Any:
         raise
 
 
-def _schedules_and_differences(app: Any, tasks: list[Any], processors: dict[str, Any]) -> list[str]:
-    """Add the schedules to the processors, and return what works differently in flowctl."""
+def _schedules_and_differences(
+    app: Any, tasks: list[Any], processors: dict[str, Any], entries: list[dict[str, Any]]
+) -> list[str]:
+    """Add the entries of beat and their processors, and return what works differently in flowctl."""
     # They import Celery, whose absence `load` has to report.
     from flowctl.portable.celery import beat, differences, schedules
 
@@ -91,11 +99,14 @@ def _schedules_and_differences(app: Any, tasks: list[Any], processors: dict[str,
         sockets: dict[str, Any] = processors.setdefault(name_of(queue), new)["sockets"]
         return sockets
 
-    def socket_of(entry: Any) -> tuple[str, dict[str, Any]]:
+    def add_entry(entry: Any, keys: dict[str, Any]) -> None:
         task = app.tasks[entry.task]
-        return _queue(app, task, [], entry), _socket(task)
+        queue = _queue(app, task, [], entry)
+        sockets_of(queue)  # only this entry may name the queue
+        keys = {**_socket(task), **keys}
+        entries.append({"name": entry.name, "processor": name_of(queue), "keys": keys})
 
-    remarks = schedules.add_schedules(app, sockets_of, socket_of)
+    remarks = schedules.add_schedules(app, sockets_of, add_entry)
     return [*differences.other_applications(app), *remarks, *differences.differences(app, tasks)]
 
 

@@ -7,6 +7,7 @@ Positional arguments without a known name are the list `*args`. The entry `$cele
 - Celery's headers (protocol 2) that differ from `HEADERS`, and those of the user in `headers`;
 - the parts of the canvas that are set: `callbacks`, `errbacks`, `chain`, `chord`;
 - `delivery`: `exchange`, `routing_key` and `priority`, as far as they are set;
+- `beat_entry`: the name of the entry of `beat_schedule` whose schedule has sent it;
 - `body`, instead of arguments and canvas, if these are not strict JSON: content type, encoding and base64.
 
 Values keep the tags of kombu's JSON, such as `{"__type__": "decimal", "__value__": "1.5"}`.
@@ -18,6 +19,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 CELERY, REST = "$celery", "*args"
+BEAT_ENTRY = "beat_entry"
 CANVAS = ("callbacks", "errbacks", "chain", "chord")
 HEADERS: dict[str, Any] = {
     **dict.fromkeys(("task", "id", "shadow", "eta", "expires", "group", "group_index")),

@@ -15,8 +15,7 @@ from celery import Task, signals
 from celery.schedules import crontab, schedule
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.handlers import has_handlers
-from flowctl.portable.celery.messages import pack_arguments
-from flowctl.portable.celery.names import name_of
+from flowctl.portable.celery.messages import BEAT_ENTRY, pack_arguments
 from flowctl.portable.celery.publishing import parameters_of, priority_in
 from flowctl.portable.celery.support import Harmless
 
@@ -24,14 +23,14 @@ _OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"
 """The options of an entry that a schedule can express."""
 _OF_PUBLISHING = (signals.before_task_publish, signals.after_task_publish, signals.task_sent)
 SocketsOf = Callable[[str], "dict[str, Any]"]
-SocketOf = Callable[[Any], "tuple[str, dict[str, Any]]"]
+AddEntry = Callable[[Any, "dict[str, Any]"], None]
 
 
-def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[str]:
-    """Add the schedules of an application to its sockets, and return remarks for the user.
+def add_schedules(app: Any, sockets_of: SocketsOf, add_entry: AddEntry) -> list[str]:
+    """Add the schedules of an application to its description, and return remarks for the user.
 
-    `sockets_of` returns the sockets of the processor of a queue, and `socket_of` the queue of an entry
-    and the keys of its task's socket.
+    `sockets_of` returns the sockets of the processor of a queue. `add_entry` gets each entry that
+    a schedule can express, with the keys for its socket.
     """
     place = f"{beat.PROCESSOR}.{beat.SOCKET}"
     if beat.has_scheduler(app):
@@ -45,8 +44,7 @@ def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[
         if reason := _reason_for_code(app, entry):
             reasons.setdefault(reason, []).append(name)
         else:
-            queue, keys = socket_of(entry)
-            _add_schedule(app, entry, sockets_of(queue), keys)
+            add_entry(entry, _keys_of(app, entry))
     names = sorted(name for some in reasons.values() for name in some)
     every = beat.check_interval(app, [entries[name] for name in names])
     if names:
@@ -96,8 +94,8 @@ def _is_json(value: Any) -> bool:
         return False
 
 
-def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str, Any]) -> None:
-    """Schedule the socket of the task, or add one named after the entry if that is not possible."""
+def _keys_of(app: Any, entry: Any) -> dict[str, Any]:
+    """Return the keys with which a socket runs an entry."""
     task, args = app.tasks[entry.task], entry.args or ()
     options = {**task._get_exec_options(), **entry.options}  # noqa: SLF001
     with suppress(Exception):  # discovery reports a router that fails
@@ -105,10 +103,10 @@ def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str,
     options["ignore_result"] = task.ignore_result  # the request overrides the task's option
     details = {
         "task": task.name,
+        BEAT_ENTRY: entry.name,
         **{k: options[k] for k in ("expires", "headers", "ignore_result") if options.get(k)},
     }
     keys = {
-        **keys,
         **(times_of(entry.schedule) or {}),
         "payload": json.loads(
             json.dumps(pack_arguments(args, entry.kwargs, parameters_of(task), details))
@@ -118,13 +116,7 @@ def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str,
         keys["catchup"] = "skip"
     if priority := priority_in(app, options.get("priority")):
         keys["priority"] = priority
-    name = name_of(task.name)
-    # The priority of a socket would apply to the task's other calls, too.
-    if priority or name not in sockets or "payload" in sockets[name]:
-        name = name_of(entry.name)
-        while name in sockets:
-            name = name_of(f"beat-{name}")
-    sockets[name] = keys
+    return keys
 
 
 def times_of(times: Any) -> dict[str, Any] | None:

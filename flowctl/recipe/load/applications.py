@@ -5,7 +5,7 @@ The recipe overrides what was found, key by key. A source with a `snapshot`, as 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.build import TIMES, Values, build
 from flowctl.recipe.load.read import plain_value, read
 from flowctl.recipe.syntax.diagnostics import Notes
@@ -37,6 +38,9 @@ class Application:
     warn: Callable[[str], None]
     local_reason: str = ""
     """Why it cannot run in a copy of its directory."""
+    entries: Sequence[BeatEntry] = ()
+    applied: Callable[[str], Sequence[ProcessorSpec]] = lambda _network: ()
+    """Returns its processors in the network that a recipe names, as they are applied."""
 
 
 Discover = Callable[[ProcessorSpec], Application | None]
@@ -121,6 +125,16 @@ def _is_open(values: Values) -> bool:
     return bool(source.keys() & _KEYS) and "snapshot" not in source
 
 
+def _with_schedules(recipe: Values, application: Application) -> Mapping[str, Values]:
+    """Return the processors of an application with the sockets of its entries of beat."""
+    applied = application.applied(recipe.get("network", ""))
+    given = recipe.get("processors", {}).values()
+    declared = {name for values in given for name in values.get("sockets", {})}
+    return with_entries(
+        application.processors, application.entries, applied, declared, application.warn
+    )
+
+
 class _Merge:
     """Combines one application with the processors that a recipe declares for it."""
 
@@ -130,7 +144,7 @@ class _Merge:
         self._keys = self._read("source", application.keys)
         self.queues = {
             name: self._read(f"processors.{name}", values)
-            for name, values in application.processors.items()
+            for name, values in _with_schedules(recipe, application).items()
         }
         self._homes = {
             socket: queue for queue, values in self.queues.items() for socket in values["sockets"]

@@ -18,6 +18,7 @@ from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.snapshots import MAX_FILES
 from flowctl.model.states import CallStatus
 from flowctl.services.access import contexts
@@ -28,7 +29,7 @@ from flowctl.services.hosts import local_daemons
 from flowctl.services.local import run_recipe
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
 from flowctl.services.logs import logs
-from flowctl.services.networks import applying, embedded_recipes
+from flowctl.services.networks import applying, embedded_recipes, recipes
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.sources.project_files import file_statuses
@@ -79,6 +80,9 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
+        applied = recipes.find_applied(control, network)
+        if applied and _has_celery_schedules(applied):  # their entries keep their sockets
+            recipe = reader.read(applied=applied) or recipe
         watcher = _Watcher(control.for_user("cli"), reader, recipe, folder / place, report)
         slots = max(local_daemons.default_slots(), run_recipe.needed_slots(recipe.spec))
         report(Status(f"starting {place}"))
@@ -122,6 +126,11 @@ def _read_when_valid(
                 report(Status("waiting for a change of the files; Ctrl-C quits"))
         reader.prepare()
         next(_ for _ in poll(_LONGEST_PAUSE) if scan() != before)
+
+
+def _has_celery_schedules(spec: NetworkSpec) -> bool:
+    of_celery = (processor for processor in spec.processors if processor.source.celery)
+    return any(socket.schedule for processor in of_celery for socket in processor.sockets)
 
 
 def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps:
@@ -236,7 +245,10 @@ class _Watcher:
         self._since, self._waits_for = since, ""
 
     def _reload(self, changed: list[str]) -> None:
-        recipe = self._reader.read(lambda: self.stop.is_set() or self._scan() != self._stamps)
+        applied = recipes.find_applied(self._control, self._recipe.spec.name)
+        recipe = self._reader.read(
+            lambda: self.stop.is_set() or self._scan() != self._stamps, applied
+        )
         if recipe:
             self.apply(recipe)
             self._report(Status(f"applied {first_of(changed)} in {self._seconds:.1f} s"))

@@ -14,12 +14,17 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.errors import FlowError, InvalidInput, RecipeError
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.networks import python_flows
 from flowctl.services.networks.recipes import Recipe
 from flowctl.system.processes import kill_tree
 
 _PAUSE = 0.5
 """Seconds between two looks at whether a slow import is still needed."""
+
+
+class _Request(msgspec.Struct, frozen=True):
+    applied: NetworkSpec | None
 
 
 class _Answer(msgspec.Struct, frozen=True):
@@ -44,13 +49,17 @@ class RecipeReader:
         )  # fmt: skip
         return self._process
 
-    def read(self, is_outdated: Callable[[], bool] = bool) -> Recipe | None:
-        """Return the recipe; None if it became outdated while it was read.
+    def read(
+        self, is_outdated: Callable[[], bool] = bool, applied: NetworkSpec | None = None
+    ) -> Recipe | None:
+        """Return the recipe that is to replace `applied`; None if it became outdated while it was read.
 
         Raises:
             InvalidInput: it is invalid, or its modules cannot be imported.
         """
-        process, start, text = self.prepare(), b"\n", None
+        process = self.prepare()
+        start = msgspec.json.encode(_Request(applied)) + b"\n"
+        text = None
         try:
             while text is None:
                 with suppress(subprocess.TimeoutExpired):
@@ -89,9 +98,10 @@ def _main(place: str) -> None:
     os.dup2(2, 1)  # modules may print
     for module in ("parse", "validate"):
         import_module(f"flowctl.recipe.load.{module}")
-    if sys.stdin.readline():
+    if line := sys.stdin.buffer.readline():
+        applied = decoding.decode(line, _Request).applied
         try:
-            answer = _Answer(python_flows.read(place, is_private=True))
+            answer = _Answer(python_flows.read(place, is_private=True, applied=lambda _: applied))
         except FlowError as error:
             answer = _Answer(error=explain(error))
         output.write(msgspec.json.encode(answer))

@@ -7,6 +7,7 @@ import sys
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -24,7 +25,7 @@ from flowctl.portable.django import loading as django
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipes import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
 
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
@@ -47,20 +48,33 @@ def place_of(place: str, *, celery: str = "", django: str = "") -> str:
 
 
 def read(
-    place: str, *, stdin: bytes = b"", is_private: bool = False, control: Control | None = None
+    place: str,
+    *,
+    stdin: bytes = b"",
+    is_private: bool = False,
+    control: Control | None = None,
+    applied: FindApplied | None = None,
 ) -> list[Recipe]:
     """Return the recipes that a user names: `module:app`, `--celery APP`, or what `recipes.read` takes.
 
     The hosts of `control` decide whether an application is uploaded; without it, it runs in its directory.
+    `applied` is for callers that have no `control`.
     """
+    if control:
+        applied = partial(recipes.find_applied, control)
     if named := re.fullmatch(r"--(celery|django) (.*)", place, re.DOTALL):
-        return [_application(named[1], named[2], control, is_private=is_private)]
+        return [_application(named[1], named[2], control, applied, is_private=is_private)]
     is_python = re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists()
-    return [load(place)] if is_python else recipes.read(place, stdin=stdin)
+    return [load(place)] if is_python else recipes.read(place, stdin=stdin, applied=applied)
 
 
 def _application(
-    framework: str, target: str, control: Control | None, *, is_private: bool
+    framework: str,
+    target: str,
+    control: Control | None,
+    applied: FindApplied | None,
+    *,
+    is_private: bool,
 ) -> Recipe:
     from flowctl.services.sources import application_hosts
     from flowctl.services.sources.applications import Discovery
@@ -69,7 +83,7 @@ def _application(
         return application_hosts.read(control, network) if control else application_hosts.Hosts()
 
     project = project_around(Path.cwd())
-    discovery = Discovery(usable_cores(), hosts_of=hosts_of, is_private=is_private)
+    discovery = Discovery(usable_cores(), hosts_of=hosts_of, is_private=is_private, applied=applied)
     inner = str(Path.cwd().relative_to(project))
     source = {
         "project": str(project),

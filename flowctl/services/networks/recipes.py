@@ -58,6 +58,8 @@ _ENDINGS = (".yaml", ".yml")
 Present = tuple[NetworkSpec | None, int | None]
 """A network and the revision at which it was read."""
 NOTHING: Present = (None, None)
+FindApplied = Callable[[str], NetworkSpec | None]
+"""Returns the network of a name. The entries of Celery's beat keep the sockets that they have there."""
 
 
 class Recipe(msgspec.Struct, frozen=True, kw_only=True):
@@ -106,7 +108,7 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
     recipe: Recipe
 
 
-def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
+def read(place: str, *, stdin: bytes = b"", applied: FindApplied | None = None) -> list[Recipe]:
     """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
 
     The applications that they name are imported in separate processes.
@@ -116,20 +118,20 @@ def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
         InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
     """
     if place == "-":
-        return [_complete(_text(stdin, "stdin"), "stdin", Path.cwd())]
+        return [_complete(_text(stdin, "stdin"), "stdin", Path.cwd(), applied)]
     path = Path(place)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
         raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
-    return [_complete(_load(file), str(file), file.absolute().parent) for file in files]
+    return [_complete(_load(file), str(file), file.absolute().parent, applied) for file in files]
 
 
-def _complete(text: str, source: str, folder: Path) -> Recipe:
+def _complete(text: str, source: str, folder: Path, applied: FindApplied | None) -> Recipe:
     if not re.search("celery|django", text):
         return parse_recipe(text, source, folder)
     from flowctl.services.sources.applications import Discovery
 
-    discovery = Discovery(usable_cores())
+    discovery = Discovery(usable_cores(), applied=applied)
     return with_findings(parse_recipe(text, source, folder, discovery.find), discovery)
 
 
@@ -360,7 +362,7 @@ def _with_new_applications(
         raise Refused("an application cannot be imported from this cockpit", remedy=remedy)
     from flowctl.services.sources.applications import Discovery
 
-    discovery = Discovery(usable_cores())
+    discovery = Discovery(usable_cores(), applied=lambda _name: present)
     spec = discovery.complete(recipe.spec, names)
     return with_findings(msgspec.structs.replace(recipe, spec=spec), discovery)
 
@@ -394,6 +396,11 @@ def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
     # The revision first: if the network changes in between, the plan is refused.
     revision = control.store.flows.network(name).revision
     return control.store.flows.spec(name), revision
+
+
+def find_applied(control: Control, name: str) -> NetworkSpec | None:
+    """Return the network of a name, if there is one."""
+    return _present(control, name)[0]
 
 
 def _present(control: Control, name: str) -> Present:

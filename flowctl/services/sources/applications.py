@@ -41,8 +41,11 @@ class Discovery:
         *,
         hosts_of: Callable[[str], Hosts] | None = None,
         is_private: bool = False,
+        applied: Callable[[str], NetworkSpec | None] | None = None,
     ) -> None:
         self._cores = cores
+        self._applied = applied
+        """Returns the network of a name; None if there is no cluster."""
         self._hosts_of = hosts_of
         """Returns the hosts for a network; None if a recipe names the kind of source."""
         self._is_private = is_private
@@ -87,7 +90,21 @@ class Discovery:
         self.warnings += map(printable, report.description.warnings)
         processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
         local_reason = "" if is_in_place else copy.fatal()
-        return Application(processors, keys, self.warnings.append, local_reason)
+        entries = report.description.entries
+        applied = partial(self._applied_processors, source, report.description)
+        return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
+
+    def _applied_processors(
+        self, source: Source, found: Description, network: str
+    ) -> list[ProcessorSpec]:
+        """Return those of a Celery application; without a recipe, it names the network itself."""
+        name = found.network if self._hosts_of else network
+        spec = self._applied(name) if self._applied and source.celery else None
+        return [
+            item
+            for item in (spec.processors if spec else ())
+            if item.source.celery == source.celery or item.name in found.processors
+        ]
 
     def complete(self, spec: NetworkSpec, names: Collection[str]) -> NetworkSpec:
         """Return a network in which these processors are replaced with those of their applications.

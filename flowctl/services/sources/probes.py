@@ -20,6 +20,7 @@ from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
 from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.recipe.load.beat_entries import BeatEntry
 from flowctl.text.formatting import printable
 
 _PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
@@ -36,6 +37,7 @@ class Description(Struct, frozen=True, kw_only=True):
     """That of its settings; 0 if they have none."""
     processors: dict[str, dict[str, Any]] = {}
     """As in a recipe."""
+    entries: list[BeatEntry] = []
     warnings: list[str] = []
     notes: list[str] = []
     """The differences from Celery that cannot lose, repeat or change work."""

@@ -272,6 +272,29 @@ def test_a_failing_import_is_explained(project: Path, target: str, code: str, me
         python_flows.read(f"--celery {target}")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["--celery tasks", "recipe.yaml"])
+def test_entries_of_beat_keep_their_schedules(project: Path, control: Control, place: str) -> None:
+    def apply(*names: str) -> dict[str, object]:
+        entries = f"""
+import random
+from celery.schedules import crontab
+times = crontab(random.randrange(60), random.randrange(24))
+app.conf.beat_schedule = {{n: dict(task="tasks.add", schedule=times, args=[n]) for n in {names}}}
+"""
+        recipe = "network: tasks\nsource: {path: ., celery: tasks}"
+        write(project, {"tasks.py": SMALL + entries, "recipe.yaml": recipe})
+        found = python_flows.read(place, control=control)
+        applying.carry_out(control, applying.plan(control, found))
+        sockets = control.store.flows.sockets("tasks")
+        return {s.name: (s.spec.schedule, s.timed_at) for s in sockets if s.spec.schedule}
+
+    before = apply("first", "second")
+    after = apply("new", "second", "first")
+    assert after.keys() == {"celery.tasks-add", "celery.second", "celery.new"}
+    assert {name: after[name] for name in before} == before
+
+
 def test_senders_find_the_running_instance_of_their_project(
     project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,155 @@
+"""Gives each entry of Celery's `beat_schedule` a socket.
+
+The pause and the last run of a schedule belong to its socket, and in Celery to the name of the entry.
+So an entry keeps the socket that it has in the applied network; its payload has its name.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from msgspec import Struct
+
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.schedule import Schedule
+from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
+from flowctl.portable.celery.names import name_of
+
+Sockets = dict[str, dict[str, Any]]
+"""The sockets of a processor, as in a recipe."""
+
+
+class BeatEntry(Struct, frozen=True):
+    """An entry that a schedule can express."""
+
+    name: str
+    processor: str
+    keys: dict[str, Any]
+    """Those of its socket, as in a recipe."""
+
+
+class _Applied(NamedTuple):
+    """A socket with a schedule in the applied network."""
+
+    processor: str
+    name: str
+    task: str
+    schedule: Schedule
+    payload: dict[str, Any]
+
+    @property
+    def entry(self) -> str | None:
+        """The name of its entry; None if release 0.5.0 or a recipe has written the payload."""
+        details = self.payload.get(CELERY)
+        return details.get(BEAT_ENTRY) if isinstance(details, dict) else None
+
+
+def with_entries(
+    processors: Mapping[str, Mapping[str, Any]],
+    entries: Sequence[BeatEntry],
+    applied: Sequence[ProcessorSpec],
+    declared: Collection[str],
+    warn: Callable[[str], None],
+) -> dict[str, dict[str, Any]]:
+    """Return the processors of an application with its entries; `declared` are the sockets in the recipe."""
+    sockets = {name: dict(values["sockets"]) for name, values in processors.items()}
+    former = [old for old in _schedules(applied) if not _is_scheduled(old, sockets)]
+    taken = {(old.processor, old.name) for old in former}
+    new = list(entries)
+    for entry, old in _candidates(entries, former):
+        if entry in new and old in former and _may_use(entry, old.name, sockets[entry.processor]):
+            sockets[entry.processor][old.name] = entry.keys
+            new.remove(entry)
+            former.remove(old)
+    for entry in new:
+        used = {name for processor, name in taken if processor == entry.processor}
+        own = sockets[entry.processor]
+        own[_new_name(entry, own, used, declared)] = entry.keys
+    for old in _schedules(applied):
+        if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
+            warn(
+                f"the paused schedule of {old.processor}.{old.name} is removed; "
+                "if its entry has only moved, pause it again"
+            )
+    return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
+
+
+def _schedules(processors: Sequence[ProcessorSpec]) -> Iterator[_Applied]:
+    for processor in processors:
+        for socket in processor.sockets:
+            if socket.schedule:
+                value = json.loads(socket.schedule.payload)
+                payload = value if isinstance(value, dict) else {}
+                yield _Applied(processor.name, socket.name, socket.task, socket.schedule, payload)
+
+
+def _is_scheduled(old: _Applied, sockets: Mapping[str, Sockets]) -> bool:
+    return "payload" in sockets.get(old.processor, {}).get(old.name, {})
+
+
+def _candidates(
+    entries: Sequence[BeatEntry], former: Sequence[_Applied]
+) -> list[tuple[BeatEntry, _Applied]]:
+    """Return each entry with the schedules that may be its own, the most certain pairs first."""
+    pairs = [(entry, old) for entry in entries for old in former if _may_be_same(entry, old)]
+    return sorted(pairs, key=lambda pair: _likeness(*pair), reverse=True)
+
+
+def _may_be_same(entry: BeatEntry, old: _Applied) -> bool:
+    if old.entry == entry.name:
+        return True
+    if old.task != entry.keys["task"]:
+        return False
+    if old.entry is None:
+        return old.name == name_of(old.task) or _is_named_after(entry, old.name)
+    return _has_arguments(entry, old) and _has_times(entry, old)  # it was only renamed
+
+
+def _likeness(entry: BeatEntry, old: _Applied) -> tuple[bool, ...]:
+    return (
+        old.entry == entry.name,
+        old.processor == entry.processor,
+        _has_arguments(entry, old) and _has_times(entry, old),
+        old.name != name_of(old.task) and _is_named_after(entry, old.name),
+        _has_arguments(entry, old),
+        _has_times(entry, old),
+    )
+
+
+def _is_named_after(entry: BeatEntry, socket: str) -> bool:
+    return bool(re.fullmatch(f"(beat-)*{name_of(entry.name)}", socket))
+
+
+def _has_arguments(entry: BeatEntry, old: _Applied) -> bool:
+    return {**entry.keys["payload"], CELERY: None} == {**old.payload, CELERY: None}
+
+
+def _has_times(entry: BeatEntry, old: _Applied) -> bool:
+    times = entry.keys.get("cron", ""), entry.keys.get("every", 0)
+    return times == (old.schedule.cron, old.schedule.every)
+
+
+def _may_use(entry: BeatEntry, name: str, sockets: Sockets) -> bool:
+    """Return whether an entry can have the socket of this name."""
+    is_of_task = name == name_of(entry.keys["task"])
+    if name not in sockets:
+        return not is_of_task or name == name_of(entry.name)
+    # The priority of a socket would apply to the task's other calls, too.
+    return is_of_task and "priority" not in entry.keys and "payload" not in sockets[name]
+
+
+def _new_name(
+    entry: BeatEntry, sockets: Sockets, used: Collection[str], declared: Collection[str]
+) -> str:
+    """Return the socket of the task if it is free, or else one named after the entry."""
+    name = name_of(entry.name)
+    of_task = name_of(entry.keys["task"])
+    is_declared = name in declared and name not in sockets
+    if not is_declared and of_task not in used and _may_use(entry, of_task, sockets):
+        return of_task
+    while name in sockets or name in used:
+        name = name_of(f"beat-{name}")
+    return name

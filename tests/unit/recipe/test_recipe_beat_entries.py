@@ -1,0 +1,92 @@
+"""An entry of `beat_schedule` keeps its socket, and so the state of its schedule."""
+
+from __future__ import annotations
+
+import json
+from itertools import permutations
+
+import pytest
+
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.applications import Application
+from flowctl.recipe.load.beat_entries import BeatEntry
+from flowctl.recipe.load.parse import parse
+
+RECIPE = "network: shop\nsource: {project: ., celery: shop}\n"
+PROCESSORS = {
+    "celery": {"sockets": {"other-tasks": {"task": "other-tasks"}, "job": {"task": "job"}}},
+    "mail": {"sockets": {"other-tasks": {"task": "other-tasks"}}},
+}
+
+
+def entry(name: str, *, x: str = "", every: int = 60, queue: str = "celery", **keys) -> BeatEntry:
+    payload = {"x": x or name, "$celery": {"task": "job", "beat_entry": name}}
+    return BeatEntry(name, queue, {"task": "job", "every": every, "payload": payload, **keys})
+
+
+def of_release_050(found: BeatEntry) -> BeatEntry:
+    payload = {**found.keys["payload"], "$celery": {"task": "job"}}
+    return BeatEntry(found.name, found.processor, {**found.keys, "payload": payload})
+
+
+def network(entries, applied: NetworkSpec | None = None, more="", warn=pytest.fail) -> NetworkSpec:
+    present = applied.processors if applied else ()
+    found = Application(PROCESSORS, {}, warn, entries=entries, applied=lambda _: present)
+    return parse(RECIPE + more, folder="/shop", discover=lambda _: found)
+
+
+def sockets(spec: NetworkSpec) -> dict[str, str]:
+    """Return the socket of each entry."""
+    return {
+        json.loads(own.schedule.payload)["$celery"]["beat_entry"]: f"{processor.name}.{own.name}"
+        for processor in spec.processors
+        for own in processor.sockets
+        if own.schedule
+    }
+
+
+@pytest.mark.parametrize("is_released", [False, True])
+@pytest.mark.parametrize("names", [("a", "b", "c"), ("a b", "a.b", "job"), ("job", "b", "c")])
+def test_entries_keep_their_sockets_in_any_order_and_company(names, is_released: bool) -> None:
+    first = [entry(name) for name in names]
+    before = sockets(network(first))
+    applied = network([of_release_050(item) for item in first] if is_released else first)
+    for entries in permutations([*first, entry("new")], 3):
+        changed = network(entries, applied)
+        after = sockets(changed)
+        is_replacement = is_released and first[0] not in entries  # as if it had been edited
+        assert after.pop("new", "celery.new") == ("celery.job" if is_replacement else "celery.new")
+        assert after.items() <= before.items()
+        assert len(sockets(changed)) == 3
+        assert network(entries, changed) == changed
+
+
+def test_an_edited_entry_keeps_its_socket() -> None:
+    applied = network([entry("a"), entry("b")])
+    edited = [entry("b", x="a"), entry("a", x="other", every=5)]
+    assert sockets(network(edited, applied)) == {"a": "celery.job", "b": "celery.b"}
+
+
+def test_the_times_distinguish_entries_of_release_050_with_equal_arguments() -> None:
+    weekly = entry("weekly", x="same", every=604800)
+    found = network([entry("hourly", x="same"), weekly], network([of_release_050(weekly)]))
+    assert sockets(found) == {"weekly": "celery.job", "hourly": "celery.hourly"}
+
+
+def test_an_entry_that_is_only_renamed_keeps_its_socket() -> None:
+    assert sockets(network([entry("b", x="a")], network([entry("a")]))) == {"b": "celery.job"}
+
+
+def test_a_recipe_can_name_the_socket_of_any_new_entry() -> None:
+    more = "processors: {celery: {sockets: {a: {overlap: skip}}}}"
+    found = network([entry("a"), entry("b")], more=more)
+    assert sockets(found) == {"a": "celery.a", "b": "celery.job"}
+
+
+@pytest.mark.parametrize("change", [{"queue": "mail"}, {"priority": "high"}])
+def test_a_pause_that_cannot_follow_its_entry_is_reported(change) -> None:
+    warnings: list[str] = []
+    found = network([entry("a", **change)], network([entry("a", paused=True)]), "", warnings.append)
+    assert sockets(found)["a"].endswith(".a")
+    (warning,) = warnings
+    assert warning.startswith("the paused schedule of celery.job is removed")
