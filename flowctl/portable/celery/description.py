@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import random
-import socket
 from collections import defaultdict
 from typing import Any, Iterable
 
@@ -25,8 +23,6 @@ def describe(target: str) -> dict[str, Any]:
     Raises:
         LookupError: it has no tasks, or its senders would not reach flowctl.
     """
-    # A crontab that is drawn at the import must not change with each plan, but may between installations.
-    random.seed(socket.gethostname())
     app = _load(target)
     if problem := overriding_url(app):
         raise LookupError(problem)

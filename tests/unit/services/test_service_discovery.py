@@ -277,9 +277,8 @@ def test_a_failing_import_is_explained(project: Path, target: str, code: str, me
 def test_entries_of_beat_keep_their_schedules(project: Path, control: Control, place: str) -> None:
     def apply(*names: str) -> dict[str, object]:
         entries = f"""
-import random
 from celery.schedules import crontab
-times = crontab(random.randrange(60), random.randrange(24))
+times = crontab(17, 3)
 app.conf.beat_schedule = {{n: dict(task="tasks.add", schedule=times, args=[n]) for n in {names}}}
 """
         recipe = "network: tasks\nsource: {path: ., celery: tasks}"
