@@ -4,15 +4,24 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Callable
 from typing import Annotated
 
 import typer
-from msgspec.structs import replace
 
 from flowctl import exit_codes
+from flowctl.cli.commands import host_upgrade
 from flowctl.cli.commands.users import check_new
 from flowctl.cli.frame.completion import complete_host
+from flowctl.cli.frame.host_commands import (
+    Hosts,
+    Key,
+    Path,
+    deploy,
+    find_targets,
+    on_each,
+    show_outcomes,
+    start_progress,
+)
 from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
@@ -20,49 +29,27 @@ from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
-from flowctl.config.paths import expand
-from flowctl.errors import Refused
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import RequestedOptions, check_labels
-from flowctl.render.cluster.hosts import outcomes, passwords
-from flowctl.services.access import accounts, contexts, secret_values
+from flowctl.render.cluster.hosts import passwords
+from flowctl.services.access import contexts
 from flowctl.services.control import Control
 from flowctl.services.hosts import (
     addresses,
-    host_groups,
     host_install,
     host_passwords,
-    host_upgrade,
 )
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 
 app = command_app(group=True)
 
-_Work = Callable[[Control, list[HostAddress], WheelSet, HostProgress], list[HostOutcome]]
-"""An operation on the given hosts."""
-Hosts = Annotated[
-    list[str],
-    typer.Argument(
-        metavar="HOST...",
-        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
-        autocompletion=complete_host,
-    ),
-]
 AllHosts = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[HOST]...",
         help="All hosts that use the passwords (default: all that were installed from here).",
         autocompletion=complete_host,
-    ),
-]
-Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
-Path = Annotated[
-    str,
-    typer.Option(
-        "--path",
-        help="Installation folder (default: /opt/flowctl for root, else ~/.local/lib/flowctl).",
     ),
 ]
 Python = Annotated[
@@ -112,25 +99,12 @@ def install(
         def one(host: HostAddress, report: Report) -> HostOutcome:
             return host_install.install(control, host, requested, wheels, report)
 
-        return _each(targets, one, progress)
+        return on_each(targets, one, progress)
 
-    _deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
+    deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
 
 
-@app.command(name="upgrade", epilog="flowctl host upgrade host1 host2\nflowctl host upgrade @all")
-def upgrade(ctx: typer.Context, hosts: Hosts, key: Key = "", path: Path = "") -> None:
-    """Install this version on hosts and restart their agents, one after the other.
-
-    Workers keep running. A host whose agent does not work with the new version returns to its earlier
-    version, unless a migration excludes that, and the remaining hosts are not upgraded.
-    """
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        return host_upgrade.Upgrade(control, wheels, progress.report).run(targets, progress.end)
-
-    _deploy(ctx, hosts, {"key": key, "path": path}, work)
+app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
 
 
 @app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
@@ -151,12 +125,12 @@ def status(
     session = session_of(ctx)
     words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, {"key": key, "path": path})
-        with _progress(session, targets) as progress:
-            found = _each(
+        targets = find_targets(control, words, {"key": key, "path": path})
+        with start_progress(session, targets) as progress:
+            found = on_each(
                 targets, lambda host, report: host_install.status(control, host, report), progress
             )
-    _show(session, found)
+    show_outcomes(session, found)
 
 
 @app.command(
@@ -199,7 +173,7 @@ def passwd(
     check_new(out)
     words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, words, {"key": key, "path": path})
         change = host_passwords.PasswordChange(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
@@ -259,81 +233,15 @@ def remove(
     """
     session = session_of(ctx)
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, hosts, {"key": key, "path": path})
+        targets = find_targets(control, hosts, {"key": key, "path": path})
         names = ", ".join(target.name for target in targets)
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
-        with _progress(session, targets) as progress:
-            found = _each(
+        with start_progress(session, targets) as progress:
+            found = on_each(
                 targets,
                 lambda host, report: host_install.remove(control, host, report, purge=purge),
                 progress,
             )
     gone = [outcome.host for outcome in found if outcome.error is None]
     addresses.note(session.settings, (), gone=gone)
-    _show(session, found)
-
-
-def _deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
-    """Install or upgrade hosts, and record their addresses."""
-    session = session_of(ctx)
-    with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, how)
-        host_install.check_shared(session.settings, targets)
-        control.may_write()
-        host_passwords.check_complete(session.settings)
-        if own := accounts.current(control):
-            raise Refused(
-                f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
-                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
-                "see Accounts of daemons in docs/guides/accounts.md",
-            )
-        wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
-        if not wheels.secret_keys:
-            print_message(
-                session.flags,
-                "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
-            )
-        with _progress(session, targets) as progress:
-            found = work(control, targets, wheels, progress)
-    agents = {outcome.host: outcome.agent for outcome in found if outcome.agent}
-    addresses.note(
-        session.settings,
-        [replace(target, agent=agents[target.name]) for target in targets if target.name in agents],
-    )
-    _show(session, found)
-
-
-def _targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
-    """Return the hosts; options override their remembered addresses."""
-    given = {name: text for name, text in how.items() if text}
-    if "key" in given:  # stored for commands run from other folders
-        given["key"] = str(expand(given["key"]).absolute())
-    found = addresses.resolve_addresses(control.settings, host_groups.members(control, words))
-    return [replace(address, **given) for address in found]
-
-
-def _progress(session: Session, hosts: list[HostAddress]) -> HostProgress:
-    return HostProgress(session.flags, [host.name for host in hosts])
-
-
-def _each(
-    hosts: list[HostAddress],
-    act: Callable[[HostAddress, Report], HostOutcome],
-    progress: HostProgress,
-) -> list[HostOutcome]:
-    """Run an operation on all hosts at once."""
-
-    def one(host: HostAddress) -> HostOutcome:
-        return act(host, lambda line: progress.report(host.name, line))
-
-    return host_install.on_each(hosts, one, progress.report, progress.end)
-
-
-def _show(session: Session, found: list[HostOutcome]) -> None:
-    """Show the outcome for each host; exit with an error code if any failed."""
-    show_table(outcomes(found, SystemClock().now()), session.flags)
-    failed = [outcome.error for outcome in found if outcome.error is not None]
-    if failed:
-        raise typer.Exit(
-            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
-        )
+    show_outcomes(session, found)

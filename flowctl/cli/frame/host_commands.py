@@ -1,0 +1,115 @@
+"""Parameters and steps that the `host` commands share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl import exit_codes
+from flowctl.cli.frame.completion import complete_host
+from flowctl.cli.frame.host_progress import HostProgress
+from flowctl.cli.frame.output import print_message, show_table
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.clock import SystemClock
+from flowctl.config.paths import expand
+from flowctl.errors import Refused
+from flowctl.render.cluster.hosts import outcomes
+from flowctl.services.access import accounts, secret_values
+from flowctl.services.control import Control
+from flowctl.services.hosts import (
+    addresses,
+    host_groups,
+    host_install,
+    host_passwords,
+)
+from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
+
+_Work = Callable[[Control, list[HostAddress], WheelSet, HostProgress], list[HostOutcome]]
+"""An operation on the given hosts."""
+Hosts = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="HOST...",
+        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
+        autocompletion=complete_host,
+    ),
+]
+Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
+Path = Annotated[
+    str,
+    typer.Option(
+        "--path",
+        help="Installation folder (default: /opt/flowctl for root, else ~/.local/lib/flowctl).",
+    ),
+]
+
+
+def deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
+    """Install or upgrade hosts, and record their addresses."""
+    session = session_of(ctx)
+    with session.control(allow_newer=True) as control:
+        targets = find_targets(control, words, how)
+        host_install.check_shared(session.settings, targets)
+        control.may_write()
+        host_passwords.check_complete(session.settings)
+        if own := accounts.current(control):
+            raise Refused(
+                f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
+                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
+                "see Accounts of daemons in docs/guides/accounts.md",
+            )
+        wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
+        if not wheels.secret_keys:
+            print_message(
+                session.flags,
+                "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
+            )
+        with start_progress(session, targets) as progress:
+            found = work(control, targets, wheels, progress)
+    agents = {outcome.host: outcome.agent for outcome in found if outcome.agent}
+    addresses.note(
+        session.settings,
+        [replace(target, agent=agents[target.name]) for target in targets if target.name in agents],
+    )
+    show_outcomes(session, found)
+
+
+def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
+    """Return the hosts; options override their remembered addresses."""
+    given = {name: text for name, text in how.items() if text}
+    if "key" in given:  # stored for commands run from other folders
+        given["key"] = str(expand(given["key"]).absolute())
+    found = addresses.resolve_addresses(control.settings, host_groups.members(control, words))
+    return [replace(address, **given) for address in found]
+
+
+def start_progress(session: Session, hosts: list[HostAddress]) -> HostProgress:
+    """Return the display of the progress on each host."""
+    return HostProgress(session.flags, [host.name for host in hosts])
+
+
+def on_each(
+    hosts: list[HostAddress],
+    act: Callable[[HostAddress, Report], HostOutcome],
+    progress: HostProgress,
+) -> list[HostOutcome]:
+    """Run an operation on all hosts at once."""
+
+    def one(host: HostAddress) -> HostOutcome:
+        return act(host, lambda line: progress.report(host.name, line))
+
+    return host_install.on_each(hosts, one, progress.report, progress.end)
+
+
+def show_outcomes(session: Session, found: list[HostOutcome]) -> None:
+    """Show the outcome for each host; exit with an error code if any failed."""
+    show_table(outcomes(found, SystemClock().now()), session.flags)
+    failed = [outcome.error for outcome in found if outcome.error is not None]
+    if failed:
+        raise typer.Exit(
+            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
+        )
