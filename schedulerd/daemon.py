@@ -21,6 +21,7 @@ from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.maintenance import database
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
+from schedulerd.election.heartbeat import Heartbeat
 from schedulerd.election.leader import Leadership
 from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.autoscale import Autoscaler
@@ -109,6 +110,8 @@ class Daemon:
         self._next_run = 0.0
         self._troubles: dict[str, str] = {}
         self._timer = PeriodicJobs((PROMPT, SLOW, OLD, UNRUN))
+        self._heartbeat = Heartbeat(control, name, self.leadership.holder)
+        self._timer.alarm(self._heartbeat.send, thread="heartbeat")
         self._timer.alarm(self._renew_lease, thread=LEASE)
         self._sign = LeaderSign(control, self.leadership.term)
         if control.settings.shared:
@@ -130,6 +133,7 @@ class Daemon:
             SchemaMismatch: a later migration of the database excludes this program.
         """
         self._wait_for_schema()
+        self._heartbeat.send()  # before the lease: a leader without a record counts as one of 0.5.0
         self._set_timer()
         notify(READY)
         self._timer.start()
@@ -173,6 +177,7 @@ class Daemon:
             self._tasks.queue_requests.finish(LAST_ANSWERS)
             self._tasks.adaptors.finish(LAST_ANSWERS)
         self.leadership.close()
+        self._heartbeat.close()
         self._timer.stop()
         self._sign.close()
 

@@ -30,13 +30,19 @@ from flowctl.errors import FlowError
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Account, Role
-from flowctl.model.cluster.reports import Confirmation
+from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.reports import AgentBeat, Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.state.store import open_store
 
 def after(seconds): return datetime.now(UTC) + timedelta(seconds=seconds)
 def text(value): return msgspec.json.encode(value).decode()
 def request(name, kind, body): return Request(id=name, kind=RequestKind(kind), body=body, expires_at=after(60))
+def beat(name, version):
+    return AgentBeat(
+        name=name, hostname=name, boot_id="", pid=7, version=version, slots=1, labels={"zone": "a"}, port=0,
+        sentence="", resources=Resources(), status="running",
+    )
 def claim(call, worker, seconds):
     message = Message(id=call, run_id=call, body=b"1")
     return Claim(call_id=call, queue="shop.parse.rows", message=message, worker=worker, expires_at=after(seconds))

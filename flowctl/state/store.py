@@ -44,6 +44,8 @@ if TYPE_CHECKING:
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
+    from flowctl.state.fleet.hosts import Hosts
+    from flowctl.state.fleet.schedulers import Schedulers
     from flowctl.state.fleet.scheduling import Scheduling
     from flowctl.state.fleet.worker_reports import WorkerReports
     from flowctl.state.networks.flows import Flows
@@ -187,9 +189,13 @@ class Store:
     rollouts: Rollouts = _repository("networks.rollouts", "Rollouts")
     """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
-    """Hosts, agents, deployments, workers."""
+    """Nodes, agents, deployments, workers."""
+    hosts: Hosts = _repository("fleet.hosts", "Hosts")
+    """The hosts of `flowctl host`, with their SSH addresses."""
+    schedulers: Schedulers = _repository("fleet.schedulers", "Schedulers")
+    """The leading scheduler and the standbys."""
     worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")
-    """The cancellations and plugs that each worker has read."""
+    """The cancellations and plugs that each worker has read, and its release."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
     queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")

@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
+from flowctl import __version__
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
@@ -287,14 +289,14 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
     old(f"store.accounts.add({account}, 'secret')")
     agent_url = f"postgresql://mixed_agent@{url.partition('@')[2]}"
     with closing(open_store(agent_url)) as agent, closing(open_store(url)) as owner:
-        stores.beat(agent, "h1", version=PREVIOUS.version)
+        worker = PreviousStore(interpreter, agent_url)
+        worker(f"store.fleet.beat(beat('h1', '{PREVIOUS.version}'))")
         owner.migrate()
         stores.beat(agent, "h2")
         expected = [["mixed_agent", "h1"], ["mixed_agent", "h2"]]
         assert sorted(map(list, owner.accounts.hosts())) == expected
         assert sorted(old("store.accounts.hosts()")) == expected
         assert copies(owner) == []
-        worker = PreviousStore(interpreter, agent_url)
         assert worker("store.traffic.cancels.cancels('old')") == []
         assert worker("store.traffic.owners.lease('old', ['a'], 60)")
         assert agent.traffic.owners.lease("new", [A, B], HOUR) == {B}
@@ -302,3 +304,22 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
             privileges = f"SELECT has_table_privilege('mixed_agent', '{table}', 'INSERT')"
             assert owner.scheduling.database.execute(privileges).fetchone() == (False,)
         owner.drop()
+
+
+@pytest.mark.slow("releases")
+def test_its_workers_and_its_leader_are_known_by_their_missing_release(
+    store: Store, old: PreviousStore
+) -> None:
+    confirm_old = (
+        f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})"
+    )
+    same = Confirmation(worker=WORKER, pid=7, network="shop", deployment="parse@h1", position=1)
+    old(confirm_old)
+    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
+    store.worker_reports.confirm(same, HOUR)
+    assert store.worker_reports.releases() == {(WORKER, 7): __version__}
+    old(confirm_old)  # the host has gone back, and its container gives the same process ID again
+    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
+    old(f"store.scheduling.acquire('h1#abc', {HOUR})")
+    (leader,) = store.schedulers.schedulers()
+    assert (leader.name, leader.role, leader.release) == ("h1", "leader", UNREPORTED)

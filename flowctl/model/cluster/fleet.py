@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from enum import StrEnum
 
 import msgspec
 from msgspec import Struct
@@ -99,6 +100,8 @@ class Agent(Record, frozen=True, kw_only=True):
     version: str
     requested_status: Desired
     status: AgentStatus
+    moves_work: bool = False
+    """Whether it is drained, and its work is to move to other agents."""
 
 
 class Deployment(Record, frozen=True, kw_only=True):
@@ -170,6 +173,8 @@ class Worker(Record, frozen=True, kw_only=True):
     """The `restarts` of the processor when it was started."""
     call_report: CallReport | None = None
     """None without a process, and from programs of 0.5.0."""
+    release: str = ""
+    """The release of its process; empty until that has reported, which it does before its first call."""
 
     @property
     def short_commit(self) -> str:
@@ -184,3 +189,36 @@ class Lease(Struct, frozen=True, kw_only=True):
     holder: str
     term: int
     expires_at: datetime
+
+
+class SchedulerRole(StrEnum):
+    """What a scheduler does."""
+
+    LEADER = "leader"
+    STANDBY = "standby"
+    LOST = "lost"
+    STOPPED = "stopped"
+
+
+class Scheduler(Struct, frozen=True, kw_only=True):
+    """A scheduler process. `holder` is its name, `#` and a random suffix."""
+
+    holder: str
+    role: SchedulerRole = SchedulerRole.STANDBY
+    term: int | None = None
+    expires_at: datetime | None = None
+    """The end of its lease; like `term`, None unless it leads."""
+    hostname: str = ""
+    pid: int = 0
+    release: str
+    heartbeat_at: datetime | None = None
+
+    @property
+    def name(self) -> str:
+        """The name with which it was started; by default that of its host."""
+        return self.holder.rpartition("#")[0] or self.holder
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it leads, or can take over."""
+        return self.role in (SchedulerRole.LEADER, SchedulerRole.STANDBY)

@@ -29,6 +29,16 @@ class AgentBeat(Struct, frozen=True, kw_only=True):
     status: AgentStatus
 
 
+class SchedulerBeat(Struct, frozen=True, kw_only=True):
+    """The heartbeat of a scheduler; creates its record if it is missing."""
+
+    holder: str
+    name: str
+    hostname: str
+    pid: int
+    release: str
+
+
 class WorkerBeat(Struct, frozen=True, kw_only=True):
     """The status of a worker process; creates its record if it is missing."""
 

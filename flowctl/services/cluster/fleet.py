@@ -1,12 +1,14 @@
-"""Nodes, agents, deployments, workers and the leading scheduler."""
+"""Nodes, agents, deployments, workers and schedulers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
+from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Scheduler, Worker
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
 from flowctl.services import change_log
@@ -140,6 +142,12 @@ def workers(
     return list(found)
 
 
+def with_releases(control: Control, found: Iterable[Worker]) -> list[Worker]:
+    """Return workers with their `release`."""
+    releases = control.store.worker_reports.releases()
+    return [replace(item, release=releases.get((item.name, item.pid), "")) for item in found]
+
+
 def worker(control: Control, name: str) -> Worker:
     """Return the worker with this name.
 
@@ -192,6 +200,11 @@ def agent_assignments(control: Control, agent: str) -> tuple[list[Deployment], l
     """Return the deployments and workers of an agent in all networks, also if one is selected."""
     fleet = control.store.fleet
     return list(fleet.deployments(agent=agent)), list(fleet.workers(agent=agent))
+
+
+def schedulers(control: Control) -> list[Scheduler]:
+    """Return the leader, the standbys, and the schedulers that have ended without a successor."""
+    return control.store.schedulers.schedulers()
 
 
 def last_lease(control: Control) -> Lease | None:

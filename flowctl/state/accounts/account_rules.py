@@ -163,8 +163,8 @@ RULES: dict[str, Rule] = {
     "agent": Rule(
         "",
         {
-            "operate everywhere": f"UPDATE (requested_status, status, {_STAMP}), DELETE",
-            "develop everywhere": f"UPDATE (requested_status, status, {_STAMP})",
+            "operate everywhere": f"UPDATE (requested_status, moves_work, status, {_STAMP}), DELETE",
+            "develop everywhere": f"UPDATE (requested_status, moves_work, status, {_STAMP})",
             "agent": "INSERT, UPDATE (cpus, labels, resources, heartbeat_at, sentence, port, pid, version, status)",
             "scheduler": "UPDATE (status)",
         },
@@ -401,6 +401,9 @@ RULES: dict[str, Rule] = {
         },
     ),
     "lease": Rule(if_limited("name = 'leader'"), {"scheduler": _ALL}),
+    "scheduler": Rule("", {"scheduler": _ALL, "operate everywhere": "DELETE"}),
+    # Administrators run programs on a host from its `path` and with its `python`.
+    "host": Rule("", {"administer everywhere": _ALL, "operate everywhere": "DELETE"}),
     "worker_report": Rule(in_networks("network"), {"agent": _ALL}, checks=if_limited(_OF_WORKER)),
     # Only the functions of `account_hosts.py` write it.
     "account_host": Rule(f"{NETWORKS} IS NULL", {}),

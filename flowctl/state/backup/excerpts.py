@@ -26,7 +26,7 @@ _INCLUDED = frozenset(
     {
         "counter", "network", "agent_spec", "object_lock", "processor", "task", "socket", "plug",
         "node", "agent", "deployment", "worker", "worker_report", "lease", "alert", "rulebook",
-        "retention", "rollout", *_LIMITS,
+        "retention", "rollout", "scheduler", *_LIMITS,
     }
 )  # fmt: skip
 """All others contain accounts, secrets, payloads, or messages between programs."""

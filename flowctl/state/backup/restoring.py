@@ -84,6 +84,7 @@ def release(database: Database, at: datetime) -> int:
     message runs.
     """
     database.execute("DELETE FROM worker_report")
+    database.execute("DELETE FROM scheduler")
     database.execute("DELETE FROM call_owner WHERE queue = ''")
     delete(database, LeaseRow, LeaseRow.name == "backup")
     update(database, LeaseRow, [_LEADER], expires_at=0)

@@ -115,6 +115,7 @@ SHARED = frozenset(
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
         "name_change", "reused_key", "socket_identity", "secret_key", "value_chunk", "value_store", "worker_report",
+        "host", "scheduler",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""

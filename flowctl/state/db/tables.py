@@ -283,6 +283,19 @@ class SocketIdentityRow(Table):
     at = TimeColumn()
 
 
+class HostRow(Table):
+    """The hosts of `flowctl host`."""
+
+    name = TextField(primary_key=True)
+    address = TextField()
+    path = TextField()
+    python = TextField()
+    agent = TextField()
+    roles = JsonColumn(tuple[str, ...])
+    urls_digest = TextField()
+    failure = TextColumn()
+
+
 class NodeRow(Table):
     """Hosts."""
 
@@ -307,6 +320,7 @@ class AgentRow(Table):
     version = TextField()
     requested_status = EnumColumn(Desired)
     status = EnumColumn(AgentStatus)
+    moves_work = BooleanField(default=False)
 
 
 class DeploymentRow(Table):
@@ -348,6 +362,7 @@ class WorkerRow(Table):
     canary = TextField(default="")
     canary_error = TextColumn(default="")
     call_report = JsonColumn(CallReport, null=True)
+    superseded = BigIntegerField(default=0)
 
 
 def table_name(table: type[Table]) -> str:

@@ -287,6 +287,18 @@ class LeaseRow(Table):
     extensions = JsonColumn(SchedulerExtensions)
 
 
+class SchedulerRow(Table):
+    """Scheduler processes; `expires_at` of one that has stopped equals `heartbeat_at`."""
+
+    holder = TextField(primary_key=True)
+    name = TextField()
+    hostname = TextField()
+    pid = BigIntegerField()
+    release = TextField()
+    heartbeat_at = TimeColumn()
+    expires_at = TimeColumn()
+
+
 class CallOwnerRow(Table):
     """The worker that runs each call; `queue` and `message` are set only while the call is claimed."""
 
@@ -400,6 +412,8 @@ class WorkerReportRow(Table):
     last_cancellation = BigIntegerField(null=True)
     expires_at = TimeColumn()
     plugs_checksum = BigIntegerField(null=True)
+    release = TextField(default="")
+    release_expires_at = TimeColumn(default=0)
 
     class Meta:
         primary_key = CompositeKey("network", "deployment")

@@ -13,6 +13,8 @@ from collections.abc import Collection, Iterable
 from datetime import timedelta
 from typing import Any
 
+import flowctl
+from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import ALIVE, WorkerStatus
@@ -34,12 +36,18 @@ class WorkerReports(Repository):
 
     @telemetry_writing
     def confirm(self, confirmation: Confirmation, seconds: float) -> None:
-        """Record the last cancellation that a worker has confirmed.
+        """Record the last cancellation that a worker has confirmed, and the release of this process.
 
         The worker counts as running for so many seconds, unless its agent reports its end.
         """
         until = server_time(self.database) + timedelta(seconds=seconds)
-        self._write(confirmation, last_cancellation=confirmation.position, expires_at=until)
+        self._write(
+            confirmation,
+            last_cancellation=confirmation.position,
+            expires_at=until,
+            release=flowctl.__version__,
+            release_expires_at=until,
+        )
 
     @telemetry_writing
     def report_plugs(self, process: Confirmation, outbound: Iterable[Plug]) -> None:
@@ -94,6 +102,21 @@ class WorkerReports(Repository):
         serving = {(worker, pid) for worker, pid, _, _ in self._serving_workers()}
         found = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
         return {process_name(worker, pid) for worker, pid in found}
+
+    @reading
+    def releases(self) -> dict[tuple[str, int], str]:
+        """Return the release of each worker process, by name and process ID.
+
+        A process that is missing has received no message yet. One that is listed may have ended.
+        """
+        row = WorkerReportRow
+        fields = (row.worker, row.pid, row.release, row.release_expires_at, row.expires_at)
+        return {
+            (worker, pid): release if release_expires_at == expires_at else UNREPORTED
+            for worker, pid, release, release_expires_at, expires_at in select(
+                self.database, fields, _HAS_CONFIRMED
+            )
+        }
 
     @snapshot
     def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:

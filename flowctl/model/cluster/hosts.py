@@ -1,0 +1,40 @@
+"""The hosts that `flowctl host` manages."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+SCHEDULER = "scheduler"
+"""The role of a host that runs a scheduler."""
+
+
+class Host(Struct, frozen=True, kw_only=True):
+    """A host, with its SSH address."""
+
+    address: str
+    """`host`, `user@host` or `user@host:port`; a name of `~/.ssh/config` is a host."""
+    path: str = ""
+    """The installation directory; empty for the default."""
+    python: str = "python3"
+    agent: str = ""
+    """The name of its agent; empty if it is unknown."""
+    roles: tuple[str, ...] = ()
+    """What it runs beside the agent."""
+    urls_digest: str = ""
+    """A digest of the URLs with which it reaches the servers; empty if they are unknown."""
+    failure: str = ""
+    """Why its installation is incomplete; empty if it is complete."""
+
+    @property
+    def name(self) -> str:
+        """The address without the user.
+
+        >>> Host(address="root@h1:2222").name
+        'h1:2222'
+        """
+        return self.address.rpartition("@")[2]
+
+    @property
+    def bare(self) -> str:
+        """The name without a port."""
+        return self.name.partition(":")[0]

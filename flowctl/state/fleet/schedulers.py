@@ -1,0 +1,86 @@
+"""The scheduler processes: the leader, the standbys, and those that have ended without a successor."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from msgspec import structs
+
+from flowctl.model.cluster.fleet import Lease, Scheduler, SchedulerRole
+from flowctl.model.cluster.releases import UNREPORTED
+from flowctl.model.cluster.reports import SchedulerBeat
+from flowctl.state.db.database import Repository, snapshot, telemetry_writing, writing
+from flowctl.state.db.rows import delete, insert, load, select, server_time, update
+from flowctl.state.db.traffic_tables import LeaseRow, SchedulerRow
+
+KEPT = timedelta(days=7)
+"""Time for which a scheduler that has ended is listed."""
+
+
+class Schedulers(Repository):
+    """One record for each scheduler process."""
+
+    @telemetry_writing
+    def beat(self, beat: SchedulerBeat, seconds: float) -> None:
+        """Record that a scheduler runs, for so many seconds of the database's time."""
+        now = server_time(self.database)
+        times = {"heartbeat_at": now, "expires_at": now + timedelta(seconds=seconds)}
+        if not update(self.database, SchedulerRow, [SchedulerRow.holder == beat.holder], **times):
+            insert(self.database, SchedulerRow, [structs.asdict(beat) | times])
+        is_ended = SchedulerRow.expires_at <= now
+        is_obsolete = (SchedulerRow.name == beat.name) | (SchedulerRow.expires_at < now - KEPT)
+        is_other = SchedulerRow.holder != beat.holder
+        delete(self.database, SchedulerRow, is_other, is_ended, is_obsolete)
+
+    @telemetry_writing
+    def stop(self, holder: str) -> None:
+        """Record that a scheduler ends."""
+        now = server_time(self.database)
+        where = [SchedulerRow.holder == holder]
+        update(self.database, SchedulerRow, where, heartbeat_at=now, expires_at=now)
+
+    @writing
+    def forget(self, name: str) -> None:
+        """Delete the schedulers of a name; one that runs returns with its next heartbeat."""
+        delete(self.database, SchedulerRow, SchedulerRow.name == name)
+
+    @snapshot
+    def schedulers(self) -> list[Scheduler]:
+        """Return the schedulers, the leader first; of those up to 0.5.0, only a leader is known."""
+        now = server_time(self.database)
+        found = {item.holder: item for item in self._recorded(now)}
+        is_held = (LeaseRow.name == "leader", LeaseRow.expires_at > now)
+        for lease in load(self.database, Lease, LeaseRow, *is_held):
+            found[lease.holder] = structs.replace(
+                found.get(lease.holder) or Scheduler(holder=lease.holder, release=UNREPORTED),
+                role=SchedulerRole.LEADER,
+                term=lease.term,
+                expires_at=lease.expires_at,
+            )
+        running = {item.name for item in found.values() if item.is_running}
+        listed = [item for item in found.values() if item.is_running or item.name not in running]
+        roles = list(SchedulerRole)
+        return sorted(listed, key=lambda item: (roles.index(item.role), item.holder))
+
+    def _recorded(self, now: datetime) -> list[Scheduler]:
+        row = SchedulerRow
+        fields = (row.holder, row.hostname, row.pid, row.release, row.heartbeat_at, row.expires_at)
+        return [
+            Scheduler(
+                holder=holder,
+                hostname=hostname,
+                pid=pid,
+                release=release,
+                heartbeat_at=heartbeat_at,
+                role=_role(heartbeat_at, expires_at, now),
+            )
+            for holder, hostname, pid, release, heartbeat_at, expires_at in select(
+                self.database, fields, row.expires_at >= now - KEPT
+            )
+        ]
+
+
+def _role(heartbeat_at: datetime, expires_at: datetime, now: datetime) -> SchedulerRole:
+    if expires_at == heartbeat_at:
+        return SchedulerRole.STOPPED
+    return SchedulerRole.STANDBY if expires_at > now else SchedulerRole.LOST
