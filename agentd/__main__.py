@@ -54,7 +54,7 @@ DESCRIPTION = (
     "Run the agent of this host: it starts and supervises the workers, until it is stopped."
 )
 SIGNALS = {
-    "SIGTERM, SIGINT": "exit; the workers keep running, except with --stop-workers",
+    "SIGTERM, SIGINT": "exit; the workers keep running, except with --stop-workers or at a shutdown",
     "SIGHUP": "read the log level again",
 }
 EXAMPLES = "  agentd --slots 8 --label gpu=yes\n  agentd --port 8001 --stop-workers"
@@ -147,7 +147,9 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         inbox,
         clock=clock,
         folder=settings.paths.data,
-        measure_host=lambda folder: measure_host(folder, host_offer.current(), copies.current()),
+        measure_host=lambda folder: measure_host(
+            folder, host_offer.current(), copies.current(), settings.allowed_users
+        ),
         extensions=extensions.current,
         set_requests=log_server.set_requests,
     )

@@ -152,14 +152,20 @@ class Daemon:
                 return _log_exit(self._worker_processes.reap(key))
             case SignalReceived(number):
                 _log.info("received %s", signal.Signals(number).name)
-                if self._stop_workers:
-                    self._worker_processes.mark_stopping()
-                return StopRequested(self._stop_workers)
+                return self._stop_request()
             case BuildFailure(key, _, reason):
                 _log.warning("%s: %s", key, reason)
                 return item
             case _:
                 return item
+
+    def _stop_request(self) -> StopRequested:
+        if systemd.is_host_stopping():
+            _log.info("the host shuts down: the workers finish their running calls")
+            self._stop_workers = True
+        if self._stop_workers:
+            self._worker_processes.mark_stopping()
+        return StopRequested(self._stop_workers)
 
     def _handle(self, event: Input) -> None:
         for command in self._machine.handle(event, self._clock.monotonic()):
@@ -219,7 +225,9 @@ class Daemon:
             self._worker_processes.keep_spare(spare_interpreter(states))
 
     def _exit(self, command: Exit) -> None:
-        hint = f"; run `flowctl start agent {self._machine.agent}` to serve again"
+        start = f"`{systemd.START_AGENT}`" if systemd.is_service() else "agentd"
+        resume = f"`flowctl agent resume {self._machine.agent}`"
+        hint = f" on request; to serve again, run {resume}, and then {start} on this host"
         stopped = hint if self._machine.requested in HALTED else ""
         _log.info(
             "%s",

@@ -19,6 +19,7 @@ from functools import cache
 from pathlib import Path
 
 from flowctl.errors import Denied
+from flowctl.portable.lasting_folder import IN_HOME
 from flowctl.system import procfs
 from flowctl.text.formatting import first_of
 
@@ -47,7 +48,7 @@ class OsUser:
 
     def lasting_folder(self, of_agent: str) -> str:
         """Return the folder that the user has instead of a lasting folder of the agent, which it cannot enter."""
-        return str(Path(self.home, ".local/share/flowctl/files", Path(of_agent).name))
+        return str(Path(self.home, IN_HOME, Path(of_agent).name))
 
     def may_enter(self, folder: Path) -> bool:
         """Return whether the permissions of a folder let the user enter it."""

@@ -6,10 +6,14 @@ A link with the name of the network leads to it, for users, and for a network th
 
 from __future__ import annotations
 
+import os
+import pwd
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
+from flowctl.portable.lasting_folder import IN_HOME
 from flowctl.services.control import Control
 
 FOLDER = "files"
@@ -39,6 +43,29 @@ def prepare(control: Control, network: str) -> str:
     if not (link.is_symlink() and link.readlink().name == folder.name):
         _link(link, folder)
     return str(folder.resolve())
+
+
+def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
+    """Return the networks whose folder is not empty, or whose folder in the home of one of these users."""
+    tops = [data / FOLDER]
+    for user in users:
+        with suppress(KeyError):
+            tops.append(Path(pwd.getpwnam(user).pw_dir, IN_HOME))
+    links = sorted((data / FOLDER / _NAMES).glob("*"))
+    folders = {link.name: link.resolve().name for link in links}
+    return tuple(
+        network
+        for network, folder in folders.items()
+        if any(_has_entries(top / folder) for top in tops)
+    )
+
+
+def _has_entries(folder: Path) -> bool:
+    try:
+        with os.scandir(folder) as entries:
+            return next(entries, None) is not None
+    except OSError:
+        return False
 
 
 def _create(control: Control, folder: Path, link: Path) -> None:

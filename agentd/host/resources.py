@@ -10,9 +10,11 @@ from pathlib import Path
 import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
+from agentd.host.lasting_folders import networks_with_files
 from flowctl.clock import SystemClock
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources, WrittenCopy
 from flowctl.model.networks.reservations import NO_OFFER, Offer
+from flowctl.process import systemd
 from flowctl.services.hosts.host_limits import memory_limit
 from flowctl.system import procfs
 
@@ -27,9 +29,15 @@ def usable_memory() -> int:
 
 
 def measure_host(
-    folder: Path, offer: Offer = NO_OFFER, copies: tuple[WrittenCopy, ...] = ()
+    folder: Path,
+    offer: Offer = NO_OFFER,
+    copies: tuple[WrittenCopy, ...] = (),
+    users: Sequence[str] = (),
 ) -> Resources:
-    """Return the resource usage of this host since the last call; disk usage is that of `folder`."""
+    """Return the resource usage of this host since the last call.
+
+    `folder` is the data folder of the agent, and `users` are those that `run_as` may name.
+    """
     memory = psutil.virtual_memory()
     disk = psutil.disk_usage(str(folder))
     return Resources(
@@ -46,6 +54,8 @@ def measure_host(
         forbidden_engine=forbidden_engine(),
         offer=offer,
         written_copies=copies,
+        networks_with_files=networks_with_files(folder, users),
+        is_service=systemd.is_service(),
     )
 
 

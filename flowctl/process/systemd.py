@@ -14,6 +14,7 @@ STOPPING = "STOPPING=1"
 WATCHDOG = "WATCHDOG=1"
 EXTEND_TIMEOUT = "EXTEND_TIMEOUT_USEC=30000000"
 """Requests another 30 seconds to stop."""
+START_AGENT = "systemctl start flowctl-agentd"
 
 
 def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:
@@ -30,6 +31,17 @@ def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:
     except OSError:
         return False
     return True
+
+
+def is_service() -> bool:
+    """Return whether systemd runs this process as a service."""
+    return bool(os.environ.get("NOTIFY_SOCKET"))
+
+
+def is_host_stopping() -> bool:
+    """Return whether the unit of this process has announced a shutdown of the host."""
+    file = os.environ.get("FLOWCTL_SHUTDOWN_FILE", "")
+    return bool(file) and os.access(file, os.F_OK)
 
 
 def status(sentence: str) -> str:

@@ -18,6 +18,7 @@ import pytest
 
 from flowctl.model.cluster.placement import Resize
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
+from flowctl.services.cluster.fleet import describe_effect
 from tests.hosts import DEPLOYMENT, SPEC, TIMEOUT, Host
 from tests.servers.ports import free_port
 
@@ -175,6 +176,35 @@ def test_sigterm_stops_workers_when_configured(host: Host) -> None:
     run = host.settings.paths.run
     assert {path.name for path in run.iterdir()} == {"agentd-h1", "agentd-h1.lock"}
     assert list((run / "agentd-h1").iterdir()) == []
+
+
+def test_only_a_shutdown_of_the_host_ends_the_workers(host: Host, tmp_path: Path) -> None:
+    marker = tmp_path / "shutdown"
+    agent = host.start(FLOWCTL_SHUTDOWN_FILE=str(marker))
+    host.place()
+    pid = host.runs()
+    agent.terminate()
+    host.ends()
+    assert host.live_pids() == [pid]
+
+    agent = host.start(FLOWCTL_SHUTDOWN_FILE=str(marker))
+    host.until(lambda: host.store.fleet.agent("h1").pid == agent.pid)
+    marker.touch()
+    agent.terminate()
+    assert "the host shuts down" in host.ends()
+    assert host.live_pids() == []
+    found = host.store.fleet.agent("h1")
+    assert (found.status, found.requested_status) == (AgentStatus.STOPPED, Desired.RUNNING)
+
+
+def test_a_stopped_service_names_the_commands_that_start_it(host: Host) -> None:
+    host.start(NOTIFY_SOCKET=str(host.settings.paths.run / "notify"))
+    host.place()
+    host.runs()
+    host.store.fleet.request_agent("h1", Desired.STOPPED)
+    assert "`flowctl agent resume h1`, and then `systemctl start flowctl-agentd`" in host.ends()
+    resumed = host.store.fleet.request_agent("h1", Desired.RUNNING)
+    assert describe_effect(resumed).endswith("(on its host: systemctl start flowctl-agentd)")
 
 
 def test_second_sigterm_exits_without_waiting(host: Host) -> None:

@@ -57,6 +57,10 @@ class Resources(Struct, frozen=True, kw_only=True):
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
     extensions: tuple[HostExtension, ...] = ()
     written_copies: tuple[WrittenCopy, ...] = ()
+    networks_with_files: tuple[str, ...] = ()
+    """The networks whose lasting folder on this host is not empty."""
+    is_service: bool = False
+    """Whether systemd runs the agent."""
 
     @property
     def health_problem(self) -> str:

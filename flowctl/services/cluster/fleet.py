@@ -9,6 +9,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
+from flowctl.process.systemd import START_AGENT
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
@@ -67,8 +68,14 @@ def describe_effect(found: Agent) -> str:
     if desired is Desired.STOPPED:
         return f"agent {found.name} is {found.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
-    remedy = "flowctl up -d, or agentd on its host"
-    return f"agent {found.name} is {found.status}: it {later} when it is started ({remedy})"
+    return f"agent {found.name} is {found.status}: it {later} when it is started ({_start(found)})"
+
+
+def _start(found: Agent) -> str:
+    """Return how to start an agent again."""
+    if found.resources.is_service:
+        return f"on its host: {START_AGENT}"
+    return "flowctl up -d, or agentd on its host"
 
 
 _NEXT = {
@@ -169,7 +176,7 @@ def kill_worker(control: Control, name: str) -> Worker:
     if host.status in GONE:
         raise Refused(
             f"cannot kill worker {name}: agent {host.name} is {host.status}",
-            remedy="flowctl up -d, or start agentd on its host",
+            remedy=_start(host),
         )
 
     def kill() -> Worker:
