@@ -109,9 +109,9 @@ def _show(
     limit: int,
     follow: bool,
 ) -> None:
-    others, silent = hosts.gather(control, REMOTE_TIMEOUT)
-    for name in silent:
-        print_message(flags, f"agent {name} did not respond within {REMOTE_TIMEOUT:g} s")
+    others, unread = hosts.gather(control, REMOTE_TIMEOUT)
+    for name in unread:
+        print_message(flags, hosts.why_missing(name))
     read = service.read(control, log_filter, others=others)
     if error := service.unknown_name_error(control, log_filter.names, read):
         raise error
@@ -122,15 +122,19 @@ def _show(
     if not found and not follow:
         print_message(flags, "no matching lines")
     if follow:
-        for batch in service.follow(control, log_filter, partial(_others, control, hosts, flags)):
+        more = partial(_others, control, hosts, flags, set(unread))
+        for batch in service.follow(control, log_filter, more):
             print_lines(flags, list(near.take(batch)), follow=True)
 
 
 def _others(
-    control: Control, hosts: remote_logs.HostLogs, flags: Flags
+    control: Control, hosts: remote_logs.HostLogs, flags: Flags, named: set[str]
 ) -> tuple[service.Line, ...]:
-    """Return new lines of other hosts; report how many they dropped."""
+    """Return new lines of other hosts; report dropped ones, and missing agents that are not yet in `named`."""
     piece = hosts.take(control)
+    for name in sorted(set(piece.unread) - named):
+        print_message(flags, hosts.why_missing(name))
+        named.add(name)
     if piece.dropped:
         print_message(flags, f"{plural(piece.dropped, 'line')} dropped: too many at once")
     return piece.lines

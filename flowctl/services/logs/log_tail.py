@@ -40,6 +40,8 @@ class Piece(Struct, frozen=True, kw_only=True):
     """When this was read, on the monotonic clock."""
     lag: float = 0.0
     """The delay of the slowest host in seconds."""
+    unread: tuple[str, ...] = ()
+    """The agents whose logs are missing."""
     first: bool = False
     """Whether this is the first batch, which contains older lines."""
 

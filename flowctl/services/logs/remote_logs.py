@@ -7,15 +7,17 @@ with the client sends nothing.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
 from flowctl import decoding
 from flowctl.clock import boot_id
+from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.states import AgentStatus
+from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, respond
 from flowctl.services.logs import logs
@@ -28,6 +30,9 @@ SIGN = 1.0
 """Seconds after which an agent without new lines sends an empty report."""
 QUIET = 2.5
 """Seconds without a report after which an agent counts as delayed."""
+_ABSENT = 10.0
+"""Seconds without a report after which the logs of an agent count as missing."""
+_ANSWERING = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _LETTER_LINES = 400
 """Maximum number of lines in a report."""
 
@@ -105,8 +110,17 @@ class LogResponse:
 class HostLogs:
     """The responses of the agents of other hosts; created by `request_logs`. Not thread-safe."""
 
-    def __init__(self, request: OpenRequest[Report], expected: Sequence[str], now: float) -> None:
-        self._request, self._is_sent = request, bool(expected)
+    def __init__(
+        self,
+        request: OpenRequest[Report],
+        expected: Sequence[str],
+        absent: Mapping[str, AgentStatus],
+        now: float,
+    ) -> None:
+        self._request = request
+        self._is_sent = bool(expected or absent)
+        self._absent = dict(absent)
+        """The agents that could not respond when the request was made, and have not done so since."""
         self._last_answer_at = dict.fromkeys(expected, now)
         """When each agent last responded."""
         self._speakers: dict[str, str] = {}
@@ -116,24 +130,28 @@ class HostLogs:
     def take(self, control: Control) -> Piece:
         """Return the new lines, and the delay of the slowest host."""
         now = control.clock.monotonic()
-        if self._last_answer_at and now >= self._renewed_at + _RENEW:
+        is_open = bool(self._last_answer_at or self._absent)
+        if is_open and now >= self._renewed_at + _RENEW:
             self._renewed_at = now
             self._request.renew()
-        return self._piece(self._request.take() if self._last_answer_at else [], now)
+        return self._piece(self._request.take() if is_open else [], now)
 
     def _piece(self, reports: list[Report], now: float) -> Piece:
         reports = [report for report in reports if self._is_news(report, now)]
         quiet = max((now - at for at in self._last_answer_at.values()), default=0.0)
+        silent = [name for name, at in self._last_answer_at.items() if now - at > _ABSENT]
         return Piece(
             lines=tuple(in_order(line for report in reports for line in report.lines)),
             came=sum(report.came for report in reports),
             dropped=sum(report.dropped for report in reports),
             at=now,
             lag=quiet if quiet > QUIET else 0.0,
+            unread=tuple(sorted([*self._absent, *silent])),
         )
 
     def _is_news(self, report: Report, now: float) -> bool:
         """Record the report; return whether no other agent sends the same folder."""
+        self._absent.pop(report.agent, None)
         if report.same:
             self._last_answer_at.pop(report.agent, None)
             return False
@@ -144,12 +162,18 @@ class HostLogs:
         return reporter == report.agent
 
     def gather(self, control: Control, seconds: float) -> tuple[list[Line], list[str]]:
-        """Return the logs of all agents, and the agents that did not respond in time."""
+        """Return the logs of all agents, and the agents whose logs are missing."""
         if not self._last_answer_at:
-            return [], []
+            return [], sorted(self._absent)
         reports = self._request.wait(lambda reports: not self._incomplete_agents(reports), seconds)
         missing = self._incomplete_agents(reports)
-        return list(self._piece(reports, control.clock.monotonic()).lines), missing
+        lines = self._piece(reports, control.clock.monotonic()).lines
+        return list(lines), sorted([*missing, *self._absent])
+
+    def why_missing(self, agent: str) -> str:
+        """Return a sentence about an agent whose logs are missing."""
+        state = f"is {self._absent[agent]}" if agent in self._absent else "does not respond"
+        return f"agent {agent} {state}: the logs of its host are missing"
 
     def _incomplete_agents(self, reports: list[Report]) -> list[str]:
         """Return the agents that have not sent all their existing lines."""
@@ -179,15 +203,24 @@ def request_logs(control: Control, log_filter: Filter) -> HostLogs:
         lifetime=LIFETIME,
         requester=place(control.settings.paths.logs),
     )
-    expected = [] if control.settings.state.startswith("sqlite:") else _running_agents(control)
-    if expected:
+    agents = [] if control.settings.state.startswith("sqlite:") else control.store.fleet.agents()
+    expected = [agent.name for agent in agents if agent.status in _ANSWERING]
+    absent = {
+        agent.name: agent.status
+        for agent in agents
+        if agent.status not in _ANSWERING and _may_have_other_lines(control, agent, log_filter)
+    }
+    if expected or absent:
         request.send()
-    return HostLogs(request, expected, control.clock.monotonic())
+    return HostLogs(request, expected, absent, control.clock.monotonic())
 
 
-def _running_agents(control: Control) -> list[str]:
-    agents = control.store.fleet.agents()
-    return [agent.name for agent in agents if agent.status is AgentStatus.RUNNING]
+def _may_have_other_lines(control: Control, agent: Agent, log_filter: Filter) -> bool:
+    """Return False for an agent with the folders of this process, or one that stopped before the time of a filter."""
+    if os.access(agent_lock(agent_folder(control.settings.paths, agent.name)), os.F_OK):
+        return False
+    is_earlier = log_filter.since is not None and agent.heartbeat_at < log_filter.since
+    return not (agent.status is AgentStatus.STOPPED and is_earlier)
 
 
 class MergedLogs:
@@ -211,4 +244,5 @@ class MergedLogs:
             came=here.came + there.came,
             dropped=here.dropped + there.dropped,
             lag=there.lag,
+            unread=there.unread,
         )

@@ -15,7 +15,7 @@ from flowctl.services.control import Control
 from flowctl.services.logs.log_tail import Piece
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
-from flowctl.text.formatting import count, duration, plural
+from flowctl.text.formatting import count, duration, first_of, plural
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
@@ -71,6 +71,7 @@ class Logs(SearchableView):
         """Whether to scroll to the previous start of the worker after the first lines."""
         self.dropped = 0
         self._meter, self._lag = LineRateMeter(), 0.0
+        self._unread: tuple[str, ...] = ()
         self._piece, self._fresh = None, 0
 
     # Reading
@@ -110,6 +111,7 @@ class Logs(SearchableView):
             self._meter, self.dropped, self._fresh = LineRateMeter(), 0, 0
         self._meter.add(value.at, value.came)
         self._lag = value.lag
+        self._unread = value.unread
         self.dropped += value.dropped
         self._fresh = 0 if self.scroll.follow else self._fresh + len(value.lines)
         if value.lines or value.first:
@@ -125,6 +127,8 @@ class Logs(SearchableView):
         """Show the source, rate, delay and dropped lines."""
         found = [Span(self._whose(), Tone.STRONG), *self._pace()]
         line_filter = self.scroll.line_filter
+        if self._unread:
+            found.append(Span(f"  without {first_of(self._unread)}", Tone.WARN))
         if self.since != "all":
             found.append(Span(f"  since {self.since}", Tone.NOTE))
         if line_filter.level:
