@@ -54,6 +54,12 @@ _BUSY = re.compile(
 """`sshd` drops connections above `MaxStartups`, which many hosts behind one jump host reach."""
 _CAUSE = re.compile(r"^(?:ssh|channel \d+: open failed): (.+)", re.MULTILINE)
 _OLD_KEY = re.compile(r"Offending .*key in (\S+):(\d+)")
+_KEPT = (
+    "http_proxy,https_proxy,no_proxy,HTTP_PROXY,HTTPS_PROXY,NO_PROXY,"
+    "PIP_INDEX_URL,PIP_EXTRA_INDEX_URL,PIP_FIND_LINKS,PIP_NO_INDEX,PIP_CERT"
+)
+"""The variables of the login with which apt and pip reach their packages."""
+_SUDO = ("sudo", "-n", "-H", f"--preserve-env={_KEPT}", "--")
 _ADDRESS = re.compile(r"(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?")
 
 
@@ -109,14 +115,38 @@ class _SshProcess:
 class Shell:
     """A connected host; `report` is called with each line of its output on stderr."""
 
-    def __init__(self, program: Sequence[str], report: Callable[[str], None]) -> None:
+    def __init__(
+        self, program: Sequence[str], report: Callable[[str], None], *, prefix: Sequence[str] = ()
+    ) -> None:
+        """`prefix` is put before each command on the host."""
         import fabric
 
         self._program = program
+        self._prefix = prefix
         self.report = report
         # Without configuration files: fabric reads only a part of ~/.ssh/config, and `ssh` all of it.
         self._connection: Any = fabric.Connection("host", config=fabric.Config(lazy=True))
         self._connection.create_session = lambda: _SshProcess(program)
+
+    def as_root(self) -> Shell:
+        """Return a shell of the same connection whose commands and files are those of root.
+
+        Raises:
+            Denied: the login is not root, and cannot use sudo without a password.
+        """
+        quiet = Shell(self._program, lambda _line: None, prefix=self._prefix)
+        uid, user = quiet.run(["sh", "-c", 'echo "$(id -u) $(id -un)"']).split()[-2:]
+        if uid == "0":
+            return self
+        try:
+            quiet.run(["env", "LC_ALL=C", *_SUDO, "sh", "-c", "true"])
+        except Refused as error:
+            raise _sudo_error(user, error.message) from error
+        return Shell(self._program, self.report, prefix=_SUDO)
+
+    def _command(self, words: Sequence[str]) -> str:
+        # Fixed umask: the daemons run as another user and must be able to read the programs.
+        return shlex.join([*self._prefix, "sh", "-c", 'umask 022; exec "$@"', "sh", *words])
 
     def run(self, words: Sequence[str], *, timeout: float = QUICK) -> str:
         """Run a command and return its output; lines on stderr are passed on immediately.
@@ -130,12 +160,10 @@ class Shell:
 
         stderr_lines, runner = _Lines(self.report), Remote(self._connection)
         runner.input_sleep = _POLL
-        # Fixed umask: the daemons run as another user and must be able to read the programs.
-        command = shlex.join(["sh", "-c", 'umask 022; exec "$@"', "sh", *words])
         try:
             done = runner.run(
-                command, hide="stdout", err_stream=stderr_lines, in_stream=False, warn=True,
-                encoding="utf-8", timeout=timeout,
+                self._command(words), hide="stdout", err_stream=stderr_lines, in_stream=False,
+                warn=True, encoding="utf-8", timeout=timeout,
             )  # fmt: skip
         except CommandTimedOut as error:
             raise TimedOut(
@@ -150,7 +178,9 @@ class Shell:
             raise Refused(message, remedy=remedy)
         return str(done.stdout)
 
-    def run_with_secrets(self, words: Sequence[str], content: bytes) -> str:
+    def run_with_secrets(
+        self, words: Sequence[str], content: bytes, *, timeout: float = QUICK
+    ) -> str:
         """Run a command with secrets on its stdin, and return its output.
 
         Raises:
@@ -159,11 +189,11 @@ class Shell:
         """
         try:
             done = subprocess.run(
-                [*self._program, shlex.join(words)], input=content, capture_output=True,
-                timeout=QUICK, check=False,
+                [*self._program, self._command(words)], input=content, capture_output=True,
+                timeout=timeout, check=False,
             )  # fmt: skip
         except subprocess.TimeoutExpired as error:
-            raise TimedOut(f"no result after {QUICK:g} s: {shlex.join(words)[:80]}") from error
+            raise TimedOut(f"no result after {timeout:g} s: {shlex.join(words)[:80]}") from error
         output, errors = (text.decode(errors="replace") for text in (done.stdout, done.stderr))
         if done.returncode == _LOST:
             raise _connection_error(errors)
@@ -177,7 +207,7 @@ class Shell:
         aside = f"{path}.new"
         # The size tells a complete file from one that ended with the connection.
         script = 'umask 077; cat > "$1" && [ "$(wc -c < "$1")" -eq "$2" ] && mv -f -- "$1" "$3"'
-        command = shlex.join(["sh", "-c", script, "sh", aside, str(len(content)), path])
+        command = self._command(["sh", "-c", script, "sh", aside, str(len(content)), path])
         try:
             done = subprocess.run(
                 [*self._program, command], input=content, capture_output=True, timeout=LONG,
@@ -190,6 +220,18 @@ class Shell:
         if done.returncode:
             reason = done.stderr.decode(errors="replace").strip() or "incomplete"
             raise Refused(f"cannot write {path}: {reason}")
+
+
+def _sudo_error(user: str, complaint: str) -> Denied:
+    """Return the error for a login that cannot become root."""
+    if "password is required" in complaint or "authentication is required" in complaint:
+        why = f"sudo asks {user} for a password"
+    elif "No such file" in complaint or "not found" in complaint:
+        return Denied(f"{user} is not root, and the host has no sudo", remedy="log in as root")
+    else:
+        why = f"{user} may not use sudo: {complaint.removeprefix('sudo: ')}"
+    rule = f"{user} ALL=(ALL) NOPASSWD: ALL"
+    return Denied(why, remedy=f'log in as root, or add "{rule}" with visudo on the host')
 
 
 def _connection_error(stderr: str) -> FlowError:
