@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from functools import partial
 from typing import Annotated
 
 import typer
@@ -35,9 +36,10 @@ from flowctl.render.cluster.hosts import passwords
 from flowctl.services.access import contexts
 from flowctl.services.control import Control
 from flowctl.services.hosts import (
-    addresses,
+    dead_hosts,
     host_install,
     host_passwords,
+    host_records,
 )
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
@@ -48,7 +50,7 @@ AllHosts = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[HOST]...",
-        help="All hosts that use the passwords (default: all that were installed from here).",
+        help="All hosts that use the passwords (default: all of the cluster).",
         autocompletion=complete_host,
     ),
 ]
@@ -114,7 +116,7 @@ def status(
         list[str] | None,
         typer.Argument(
             metavar="[HOST]...",
-            help="Hosts or @GROUPs to check (default: all that were installed from here).",
+            help="Hosts or @GROUPs to check (default: all of the cluster).",
             autocompletion=complete_host,
         ),
     ] = None,
@@ -123,13 +125,13 @@ def status(
 ) -> None:
     """Show the state of flowctl on hosts."""
     session = session_of(ctx)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = find_targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
         with start_progress(session, targets) as progress:
             found = on_each(
                 targets, lambda host, report: host_install.status(control, host, report), progress
             )
+        found = host_records.after_status(control, targets, found)
     show_outcomes(session, found)
 
 
@@ -171,9 +173,8 @@ def passwd(
     """
     session = session_of(ctx)
     check_new(out)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = find_targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
         change = host_passwords.PasswordChange(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
@@ -216,12 +217,17 @@ def _report_passwords(
         raise typer.Exit(exit_codes.PARTIAL)
 
 
-@app.command(name="remove", epilog="flowctl host remove host2 --purge")
+@app.command(
+    name="remove", epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force"
+)
 def remove(
     ctx: typer.Context,
     hosts: Hosts,
     purge: Annotated[
         bool, typer.Option("--purge", help="Delete logs, environments and the files of tasks, too.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Forget hosts that are dead, or have no installation.")
     ] = False,
     key: Key = "",
     path: Path = "",
@@ -236,12 +242,11 @@ def remove(
         targets = find_targets(control, hosts, {"key": key, "path": path})
         names = ", ".join(target.name for target in targets)
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
+
+        def one(host: HostAddress, report: Report) -> HostOutcome:
+            uninstall = partial(host_install.remove, control, host, report, purge=purge)
+            return dead_hosts.remove_or_forget(control, host, uninstall, force=force)
+
         with start_progress(session, targets) as progress:
-            found = on_each(
-                targets,
-                lambda host, report: host_install.remove(control, host, report, purge=purge),
-                progress,
-            )
-    gone = [outcome.host for outcome in found if outcome.error is None]
-    addresses.note(session.settings, (), gone=gone)
+            found = on_each(targets, one, progress)
     show_outcomes(session, found)

@@ -62,17 +62,14 @@ def complete_context(incomplete: str) -> list[str]:
 
 def complete_host(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a host with a flowctl installation, or of a group of hosts."""
-    from flowctl.config.settings import load
     from flowctl.services.hosts.addresses import known_addresses
     from flowctl.services.hosts.host_groups import read_groups
 
-    try:
-        settings = load(overrides=_selection(ctx))
-        names = [address.name for address in known_addresses(settings)]
-        names += [f"@{group}" for group in read_groups(settings)]
-    except FlowError:
-        return []
-    return [name for name in names if name.startswith(incomplete)]
+    def names(control: Control) -> list[str]:
+        groups = [f"@{group}" for group in read_groups(control.settings)]
+        return [*(address.name for address in known_addresses(control)), *groups]
+
+    return [name for name in _read(ctx, names) if name.startswith(incomplete)]
 
 
 def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:

@@ -24,6 +24,7 @@ from flowctl.services.hosts import (
     host_groups,
     host_install,
     host_passwords,
+    host_records,
 )
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
@@ -70,20 +71,17 @@ def deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wor
             )
         with start_progress(session, targets) as progress:
             found = work(control, targets, wheels, progress)
-    agents = {outcome.host: outcome.agent for outcome in found if outcome.agent}
-    addresses.note(
-        session.settings,
-        [replace(target, agent=agents[target.name]) for target in targets if target.name in agents],
-    )
+        found = host_records.with_schedulers(control, found)
     show_outcomes(session, found)
 
 
 def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
-    """Return the hosts; options override their remembered addresses."""
+    """Return the hosts, by default all; options override their remembered addresses."""
+    words = words or [host.address for host in addresses.known_addresses(control)]
     given = {name: text for name, text in how.items() if text}
     if "key" in given:  # stored for commands run from other folders
         given["key"] = str(expand(given["key"]).absolute())
-    found = addresses.resolve_addresses(control.settings, host_groups.members(control, words))
+    found = addresses.resolve_addresses(control, host_groups.members(control, words))
     return [replace(address, **given) for address in found]
 
 

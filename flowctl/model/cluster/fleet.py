@@ -223,6 +223,11 @@ class Scheduler(Struct, frozen=True, kw_only=True):
         return self.holder.rpartition("#")[0] or self.holder
 
     @property
+    def host(self) -> str:
+        """The name of its host, or the likely one."""
+        return self.hostname or self.name
+
+    @property
     def is_running(self) -> bool:
         """Whether it leads, or can take over."""
         return self.role in (SchedulerRole.LEADER, SchedulerRole.STANDBY)

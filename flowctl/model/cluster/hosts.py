@@ -20,8 +20,6 @@ class Host(Struct, frozen=True, kw_only=True):
     """The name of its agent; empty if it is unknown."""
     roles: tuple[str, ...] = ()
     """What it runs beside the agent."""
-    urls_digest: str = ""
-    """A digest of the URLs with which it reaches the servers; empty if they are unknown."""
     failure: str = ""
     """Why its installation is incomplete; empty if it is complete."""
 
@@ -38,3 +36,16 @@ class Host(Struct, frozen=True, kw_only=True):
     def bare(self) -> str:
         """The name without a port."""
         return self.name.partition(":")[0]
+
+    @property
+    def agent_name(self) -> str:
+        """The name of its agent, or the likely one."""
+        return self.agent or self.bare
+
+
+class HostAgent(Struct, frozen=True, kw_only=True):
+    """The part of an agent that the schemas of all releases have."""
+
+    name: str
+    labels: dict[str, str]
+    pid: int

@@ -60,7 +60,7 @@ hosts = partial(build, "hosts", HOSTS)
 OUTCOMES = (
     Field("host"),
     Field("done", title="INSTALLATION"),
-    *attributes("agent status"),
+    *attributes("agent status scheduler"),
     Field("release", title="VERSION"),
     Field("keeper", title="MANAGED BY"),
     Field("said", lambda row: row.message, show=short(80), title="MESSAGE"),

@@ -1,59 +1,61 @@
-"""The SSH addresses of the hosts that `flowctl host` installed from here."""
+"""The hosts of a cluster, and how this user reaches them over SSH.
+
+The database has the list. A personal file has the login and the key with which this user has reached each
+host. Up to 0.5.0 that file was the list, so it keeps its format, and its hosts are added to the database.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 import msgspec
-from msgspec import Struct
+from msgspec.structs import asdict, replace
 
 from flowctl import decoding
 from flowctl.config.settings import Settings
-from flowctl.errors import InvalidInput
+from flowctl.errors import Denied, FlowError, InvalidInput
+from flowctl.model.cluster.hosts import SCHEDULER, Host
+from flowctl.services.control import Control
 from flowctl.system.files import write_atomically
 
 FILE = "hosts.json"
+INTERRUPTED = "it was interrupted, or is still running"
+_HOSTS_SCHEMA = 43
+"""The first schema version with the list; `flowctl host upgrade` needs the hosts before it migrates."""
+_changing_file = threading.Lock()
 
 
-class HostAddress(Struct, frozen=True, kw_only=True):
-    """The SSH address of a host."""
+class HostAddress(Host, frozen=True, kw_only=True):
+    """A host with the login and the SSH key of this user."""
 
-    address: str
-    """`host`, `user@host` or `user@host:port`; a name of `~/.ssh/config` is a host."""
-    path: str = ""
-    """The installation directory; empty for the default."""
     key: str = ""
-    python: str = "python3"
-    agent: str = ""
-    """The name of its agent; empty if an earlier version installed it."""
-
-    @property
-    def name(self) -> str:
-        """The address without the user.
-
-        >>> HostAddress(address="root@h1:2222").name
-        'h1:2222'
-        """
-        return self.address.rpartition("@")[2]
-
-    @property
-    def bare(self) -> str:
-        """The name without a port."""
-        return self.name.partition(":")[0]
 
 
-def known_addresses(settings: Settings) -> list[HostAddress]:
-    """Return the hosts of this context that were installed from here."""
-    return _read(settings).get(settings.context, [])
+class _Entry(HostAddress, frozen=True, kw_only=True):
+    is_shared: bool = False
+    """Whether the database has listed it; if it no longer does, another user has removed the host."""
 
 
-def resolve_addresses(settings: Settings, words: Sequence[str]) -> list[HostAddress]:
+def known_addresses(control: Control) -> list[HostAddress]:
+    """Return the hosts of the cluster, after adding those that only the personal file lists."""
+    own = {entry.name: entry for entry in _entries(control.settings)}
+    found = {name: _address(entry) for name, entry in own.items() if not entry.is_shared}
+    if has_list(control):
+        shared = control.store.hosts.hosts()
+        shared += _import(control, own.values(), shared)
+        found |= {host.name: _personal(host, own.get(host.name)) for host in shared}
+    return [found[name] for name in sorted(found)]
+
+
+def resolve_addresses(control: Control, words: Sequence[str]) -> list[HostAddress]:
     """Return the addresses of hosts: the recorded ones, else as given.
 
     Raises:
         InvalidInput: one is given twice, or looks like an SSH option.
     """
-    on_record = known_addresses(settings)
+    on_record = [*known_addresses(control), *map(_address, _entries(control.settings))]
     found = [resolve(word, on_record) for word in words]
     names = [address.name for address in found]
     for address in found:
@@ -65,28 +67,119 @@ def resolve_addresses(settings: Settings, words: Sequence[str]) -> list[HostAddr
     return found
 
 
-def resolve(word: str, on_record: Iterable[HostAddress]) -> HostAddress:
-    """Return the recorded address that a word means, else the word as an address."""
+def resolve(word: str, on_record: Sequence[HostAddress]) -> HostAddress:
+    """Return the recorded host that a word means, with the login of the word if it has one."""
+    given = HostAddress(address=word)
     for address in on_record:
-        if word in (address.address, address.name, address.bare):
+        if word in (address.address, address.name):
             return address
-    return HostAddress(address=word)
+        if given.name == address.name:
+            return replace(address, address=word, key="")
+    return next((address for address in on_record if word == address.bare), given)
 
 
-def note(settings: Settings, hosts: Iterable[HostAddress], *, gone: Iterable[str] = ()) -> None:
-    """Record hosts, and remove those with the names in `gone`."""
-    every = _read(settings)
-    kept = {address.name: address for address in every.get(settings.context, [])}
-    kept |= {host.name: host for host in hosts}
-    every[settings.context] = [kept[name] for name in sorted(kept.keys() - set(gone))]
-    settings.paths.make()
-    write_atomically(settings.paths.data / FILE, msgspec.json.encode(every), is_durable=False)
+def note(control: Control, hosts: Sequence[HostAddress]) -> None:
+    """Add hosts to the list of the cluster, or replace them."""
+    is_shared = has_list(control)
+    if is_shared:
+        control.store.hosts.put(hosts)
+    _change_file(control.settings, [_entry(host, is_shared=is_shared) for host in hosts])
 
 
-def _read(settings: Settings) -> dict[str, list[HostAddress]]:
+@contextmanager
+def installing(control: Control, host: HostAddress) -> Iterator[None]:
+    """Record a host when the block has installed it; a new one is listed as incomplete until then."""
+    complete = {known.name for known in known_addresses(control) if not known.failure}
+    if host.name not in complete:
+        note(control, [replace(host, failure=INTERRUPTED)])
     try:
-        return decoding.decode(
-            (settings.paths.data / FILE).read_bytes(), dict[str, list[HostAddress]]
-        )
+        yield
+    except FlowError as error:
+        if host.name not in complete:
+            note(control, [replace(host, failure=error.message.partition("\n")[0])])
+        raise
+    note(control, [replace(host, failure="")])
+
+
+def note_upgraded(control: Control, host: HostAddress, agent: str, *, scheduler: bool) -> None:
+    """Record a host that an upgrade has reached; the lists of earlier releases have no roles."""
+    roles = {*host.roles, SCHEDULER} if scheduler else {*host.roles} - {SCHEDULER}
+    note(control, [replace(host, agent=agent, roles=tuple(sorted(roles)), failure="")])
+
+
+def remember_logins(control: Control, hosts: Sequence[HostAddress]) -> None:
+    """Use the logins and keys with which this user has reached hosts of the cluster in later commands."""
+    known = {host.name: host for host in known_addresses(control)}
+    shared = {host.name for host in control.store.hosts.hosts()} if has_list(control) else set()
+    entries = [
+        _entry(_personal(known[host.name], host), is_shared=host.name in shared)
+        for host in hosts
+        if host.name in known and _personal(known[host.name], host) != known[host.name]
+    ]
+    if entries:
+        _change_file(control.settings, entries)
+
+
+def forget(control: Control, host: Host) -> None:
+    """Remove a host from the list of the cluster, with the record of its scheduler."""
+    if has_list(control):
+        control.store.hosts.remove(host.name)
+        control.store.schedulers.forget_host(host.agent_name)
+    _change_file(control.settings, [], gone=host.name)
+
+
+def has_list(control: Control) -> bool:
+    """Return whether the database has the tables of hosts and schedulers."""
+    found, _ = control.store.schema()
+    return found >= _HOSTS_SCHEMA
+
+
+def _import(control: Control, own: Iterable[_Entry], shared: Sequence[Host]) -> list[Host]:
+    """Add the personal entries whose agents belong to this cluster, and return them.
+
+    The file has one list for each context, but a context may have stood for other clusters too.
+    """
+    names = {host.name for host in shared}
+    missing = [entry for entry in own if entry.name not in names]
+    if not missing:
+        return []
+    unlisted = control.store.hosts.agents().keys() - {host.agent_name for host in shared}
+    found = [_address(entry) for entry in missing if entry.agent_name in unlisted]
+    if found:
+        with suppress(Denied):  # then only this user sees them
+            control.may_write()
+            note(control, found)
+    return [*found]
+
+
+def _personal(host: Host, own: HostAddress | None) -> HostAddress:
+    login = {"address": own.address, "key": own.key} if own else {}
+    return HostAddress(**asdict(host) | login)
+
+
+def _address(entry: _Entry) -> HostAddress:
+    return HostAddress(**{name: getattr(entry, name) for name in HostAddress.__struct_fields__})
+
+
+def _entry(host: HostAddress, *, is_shared: bool) -> _Entry:
+    return _Entry(**asdict(host), is_shared=is_shared)
+
+
+def _entries(settings: Settings) -> list[_Entry]:
+    return _read(settings).get(settings.context, [])
+
+
+def _change_file(settings: Settings, entries: Sequence[_Entry], *, gone: str = "") -> None:
+    with _changing_file:
+        every = _read(settings)
+        kept = {entry.name: entry for entry in (*every.get(settings.context, []), *entries)}
+        every[settings.context] = [kept[name] for name in sorted(kept.keys() - {gone})]
+        settings.paths.make()
+        write_atomically(settings.paths.data / FILE, msgspec.json.encode(every), is_durable=False)
+
+
+def _read(settings: Settings) -> dict[str, list[_Entry]]:
+    try:
+        return decoding.decode((settings.paths.data / FILE).read_bytes(), dict[str, list[_Entry]])
     except (OSError, msgspec.MsgspecError):
         return {}

@@ -1,6 +1,6 @@
 """Groups of hosts: `@NAME` on the command line.
 
-A group is a list in `hosts.toml`, beside the configuration file, or the hosts whose agents have a label.
+A group is the hosts whose agents have a label, or a personal list in `hosts.toml`, beside the configuration file.
 """
 
 from __future__ import annotations
@@ -12,13 +12,12 @@ from flowctl.config.settings import Settings
 from flowctl.config.toml_source import Written
 from flowctl.errors import NotFound
 from flowctl.model.networks.naming import nearest
-from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses
 
 FILE = "hosts.toml"
 ALL = "all"
-"""The group of all hosts that were installed from here."""
+"""The group of all hosts of the cluster."""
 
 
 def read_groups(settings: Settings) -> dict[str, tuple[str, ...]]:
@@ -49,7 +48,8 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
     """
     if not any(word.startswith("@") for word in words):
         return list(words)
-    groups, known = read_groups(control.settings), addresses.known_addresses(control.settings)
+    groups = read_groups(control.settings)
+    known = addresses.known_addresses(control)
     found: dict[str, str] = {}
     waiting, seen = list(words), set[str]()
     while waiting:
@@ -65,20 +65,21 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
     if group in groups:
         return groups[group]
-    known = addresses.known_addresses(control.settings)
+    known = addresses.known_addresses(control)
     if group == ALL and known:
         return [host.address for host in known]
-    labels = {agent.name: agent.labels for agent in fleet.agents(control)}
+    labels = {name: agent.labels for name, agent in control.store.hosts.agents().items()}
     key, _, value = group.partition("=")
     labelled = [
         host.address
         for host in known
-        if key in (own := labels.get(host.agent or host.bare, {})) and value in ("", own[key])
+        if key in (own := labels.get(host.agent_name, {})) and value in ("", own[key])
     ]
     if not labelled:
         near = nearest(group, [*groups, *{key for own in labels.values() for key in own}])
         raise NotFound(
             "group", group, near=near,
-            remedy=f'write it to {control.settings.paths.config.parent / FILE}: {group} = ["host1"]',
+            remedy=f"give hosts this label (flowctl host install HOST --label {key}={value or 'yes'}),"
+            f' or list them in {control.settings.paths.config.parent / FILE}: {group} = ["host1"]',
         )  # fmt: skip
     return labelled

@@ -18,13 +18,14 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.settings import Settings, redact
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
 from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.hosts import SCHEDULER
 from flowctl.model.states import GONE, Desired
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
-from flowctl.services.hosts import wheels
+from flowctl.services.hosts import addresses, wheels
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import RemovableFiles, Resident
 from flowctl.services.hosts.ssh import LONG, Shell, reach
@@ -54,6 +55,8 @@ class HostOutcome:
     keeper: str = ""
     message: str = ""
     error: FlowError | None = field(default=None, compare=False)
+    scheduler: str = ""
+    """The role of its scheduler; empty if it has none."""
 
 
 @dataclass(frozen=True)
@@ -171,8 +174,11 @@ def install(
         order = host_install.merge_config(
             found.order, requested, state=control.settings.state, broker=control.settings.broker
         )
-        release = prepare(shell, found, host, sent)
-        began, agent = activate(control, shell, found, release, order)
+        roles = (SCHEDULER,) if order.scheduler else ()
+        recorded = msgspec.structs.replace(host, agent=found.hostname, roles=roles)
+        with addresses.installing(control, recorded):
+            release = prepare(shell, found, host, sent)
+            began, agent = activate(control, shell, found, release, order)
     done = (
         "installed" if not found.release else "upgraded" if release != found.release else "changed"
     )
@@ -253,10 +259,11 @@ def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
         found = require_installed(shell, host)
         there = _look(shell, f"{found.path}/{host_install.CURRENT}")
     agent = _agent(control, there.agent)
+    ended = there.scheduler_error and f"the scheduler ended: {there.scheduler_error}"
     return HostOutcome(
         host.name, "runs" if there.pid else "ended",
         agent=there.agent, status=agent.status if agent else "unknown",
-        release=there.release, keeper=there.keeper, message=there.sentence,
+        release=there.release, keeper=there.keeper, message=ended or there.sentence,
     )  # fmt: skip
 
 

@@ -18,7 +18,7 @@ from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
 from flowctl.services import waiting
 from flowctl.services.control import Control
-from flowctl.services.hosts import host_install, installed_schema
+from flowctl.services.hosts import addresses, host_install, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 from flowctl.services.hosts.ssh import Shell, reach
@@ -136,6 +136,7 @@ class Upgrade:
                 agent = await_health(self._control, agent, before)
             if prepared.order.scheduler:
                 host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
+        addresses.note_upgraded(self._control, host, agent.name, scheduler=prepared.order.scheduler)
         return host_install.outcome(
             host, "upgraded" if began.is_restarted else "unchanged", began, agent
         )

@@ -292,7 +292,6 @@ class HostRow(Table):
     python = TextField()
     agent = TextField()
     roles = JsonColumn(tuple[str, ...])
-    urls_digest = TextField()
     failure = TextColumn()
 
 

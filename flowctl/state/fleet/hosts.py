@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.model.cluster.hosts import Host
+from flowctl.model.cluster.hosts import Host, HostAgent
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import delete, load
-from flowctl.state.db.tables import HostRow
+from flowctl.state.db.tables import AgentRow, HostRow
 
 
 class Hosts(Repository):
@@ -17,6 +17,11 @@ class Hosts(Repository):
     def hosts(self) -> list[Host]:
         """Return all hosts."""
         return load(self.database, Host, HostRow)
+
+    @reading
+    def agents(self) -> dict[str, HostAgent]:
+        """Return the agents by name, also before a migration."""
+        return {agent.name: agent for agent in load(self.database, HostAgent, AgentRow)}
 
     @writing
     def put(self, hosts: Sequence[Host]) -> None:

@@ -44,6 +44,11 @@ class Schedulers(Repository):
         """Delete the schedulers of a name; one that runs returns with its next heartbeat."""
         delete(self.database, SchedulerRow, SchedulerRow.name == name)
 
+    @writing
+    def forget_host(self, hostname: str) -> None:
+        """Delete the schedulers of a host; one that runs returns with its next heartbeat."""
+        delete(self.database, SchedulerRow, SchedulerRow.hostname == hostname)
+
     @snapshot
     def schedulers(self) -> list[Scheduler]:
         """Return the schedulers, the leader first; of those up to 0.5.0, only a leader is known."""

@@ -22,7 +22,6 @@ CREATE TABLE host (
     python ${text} NOT NULL,
     agent ${text} NOT NULL,
     roles ${text} NOT NULL,
-    urls_digest ${text} NOT NULL,
     failure ${text} NOT NULL
 );
 

@@ -22,7 +22,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
         stores.beat(made.control.store, "h1", labels={"gpu": "yes", "zone": "a"})
         stores.beat(made.control.store, "h2", labels={"zone": "b"})
         addresses.note(
-            made.settings,
+            made.control,
             [HostAddress(address="root@10.0.0.1:2222", agent="h1"), HostAddress(address="h2")],
         )
         yield made.control
@@ -49,7 +49,7 @@ def test_hosts_of_several_groups_are_named_once(control: Control) -> None:
     declare(control, 'web = ["10.0.0.1", "me@h2"]\n')
     found = members(control, ["@web", "@all", "h2", "root@10.0.0.1:2222"])
     assert found == ["10.0.0.1", "me@h2"]
-    assert len(addresses.resolve_addresses(control.settings, found)) == 2
+    assert len(addresses.resolve_addresses(control, found)) == 2
 
 
 def test_unknown_group_error_shows_where_to_declare_it(control: Control) -> None:

@@ -13,11 +13,11 @@ import pytest
 
 from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
-from flowctl.errors import Denied, FlowError, InvalidInput, Refused, TimedOut, Unavailable
+from flowctl.errors import Denied, FlowError, Refused, TimedOut, Unavailable
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.planning.host_install import HostFacts
-from flowctl.services.hosts import addresses, host_install, ssh, wheels
+from flowctl.services.hosts import host_install, ssh, wheels
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome
@@ -52,26 +52,6 @@ def test_remotely_reachable_servers_are_accepted(tmp_path: Path) -> None:
     host_install.check_shared(
         settings(tmp_path, **here), [HostAddress(address="me@localhost:2222")]
     )
-
-
-def test_a_host_is_described_once(tmp_path: Path) -> None:
-    configured = settings(tmp_path)
-    near, odd = HostAddress(address="ann@h2:2222", path="/srv/flowctl"), HostAddress(address="h3")
-    addresses.note(configured, [FAR, near])
-    assert addresses.resolve_addresses(configured, ["h1", "h2", "h3"]) == [FAR, near, odd]
-    assert addresses.resolve_addresses(configured, ["bob@h2:2222"]) == [
-        HostAddress(address="bob@h2:2222")
-    ]
-    addresses.note(configured, [odd], gone=["h1"])
-    assert addresses.known_addresses(configured) == [near, odd]
-
-
-@pytest.mark.parametrize(
-    "words", [["h1", "h1"], ["root@-oUser=x"], ["-oUser=x@h1"], ["[-oUser=x]"], [""]]
-)
-def test_invalid_host_is_rejected(tmp_path: Path, words: list[str]) -> None:
-    with pytest.raises(InvalidInput):
-        addresses.resolve_addresses(settings(tmp_path), words)
 
 
 def test_a_host_that_fails_does_not_hold_up_the_others() -> None:
