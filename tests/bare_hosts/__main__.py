@@ -1,0 +1,25 @@
+"""Starts hosts for trials by hand: `python -m tests.bare_hosts h1 h2 h3`. Ctrl-C destroys them."""
+
+from __future__ import annotations
+
+import shlex
+import signal
+import sys
+from contextlib import closing, suppress
+
+from tests.bare_hosts.site import ADMIN, HOSTS, Site
+
+
+def main(names: list[str]) -> None:
+    if not set(names) <= set(HOSTS):
+        sys.exit(f"the hosts are called {', '.join(HOSTS)}")
+    with closing(Site()) as site, suppress(KeyboardInterrupt):
+        site.start(*names)
+        settings = [f"{key}={value}" for key, value in site.engine.environ.items()]
+        print(f"export {shlex.join(settings)}")
+        print(f"podman exec -it {ADMIN} bash    # has flowctl, ssh and the folder {site.shared}")
+        sys.stdout.flush()
+        signal.pause()
+
+
+main(sys.argv[1:])

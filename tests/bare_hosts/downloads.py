@@ -1,0 +1,130 @@
+"""What hosts without a network need: a root file system, an apt repository and wheels.
+
+They come from the mirror and the index that this machine is configured with, and are kept between runs.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import platform
+import shutil
+import subprocess
+import sys
+import tomllib
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from tests.command import ROOT
+
+CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "flowctl-tests"
+_SYSTEM = (
+    "ca-certificates", "dbus", "iproute2", "libpam-systemd", "openssh-client", "openssh-server",
+    "procps", "python3", "sudo", "systemd", "systemd-sysv",
+)  # fmt: skip
+"""As in the images of cloud providers: Python, but neither venv nor pip."""
+_OFFERED = ("postgresql", "python3-venv", "rabbitmq-server")
+_EXTRAS = ("api", "postgres", "s3", "uv")
+
+
+def system() -> Path:
+    """Return the folder with `root.tar`, a fresh system, and `apt`, the packages that it can install."""
+    return _cached("system", [_codename(), *_SYSTEM, *_OFFERED], _make_system)
+
+
+def wheels() -> Path:
+    """Return the folder with the wheels for flowctl and for recipes/webshop."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    needed = list(project["dependencies"])
+    for extra in _EXTRAS:
+        needed += project["optional-dependencies"][extra]
+    versions = ROOT / ".ci/versions.txt"
+    locked = _locked_by_webshop()
+
+    def download(folder: Path) -> None:
+        pip = [sys.executable, "-m", "pip", "download", "--quiet", "--dest", str(folder)]
+        pip += ["--only-binary", ":all:", "--python-version", _python_version()]
+        _run(*pip, "--constraint", str(versions), *needed, "pip", "setuptools")
+        _run(*pip, "--no-deps", *locked)
+
+    return _cached("wheels", [_codename(), *needed, versions.read_text(), *locked], download)
+
+
+def _locked_by_webshop() -> list[str]:
+    """Return the versions in the lock file of the web shop that its workers need."""
+    packages = tomllib.loads((ROOT / "recipes/webshop/uv.lock").read_text())["package"]
+    by_name = {package["name"]: package for package in packages}
+    waiting = [needed["name"] for needed in by_name["webshop"]["dependencies"]]
+    found = {}
+    while waiting:
+        package = by_name[waiting.pop()]
+        if "registry" in package["source"]:
+            found[package["name"]] = package["version"]
+        waiting += [needed["name"] for needed in package.get("dependencies", ())]
+    return sorted(f"{name}=={version}" for name, version in found.items())
+
+
+def _cached(kind: str, identity: Sequence[str], make: Callable[[Path], None]) -> Path:
+    digest = hashlib.sha256(repr(identity).encode()).hexdigest()[:16]
+    folder = CACHE / f"{kind}-{digest}"
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{kind}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            part = folder.with_suffix(".part")
+            if part.exists():
+                _run("rm", "-rf", "--one-file-system", str(part))
+            part.mkdir(mode=0o755)
+            make(part)
+            part.rename(folder)
+    return folder
+
+
+def _make_system(folder: Path) -> None:
+    root = folder / "root"
+    bootstrap = ["debootstrap", "--variant=minbase", f"--include={','.join(_SYSTEM)}"]
+    # In a mount namespace, so that an interruption leaves no mounts behind.
+    _run("unshare", "--mount", *bootstrap, _codename(), str(root), _mirror())
+    _make_repository(folder / "apt", installed=root / "var/lib/dpkg/status")
+    for pattern in ("var/cache/apt/archives/*.deb", "var/lib/apt/lists/*_*"):
+        for file in root.glob(pattern):
+            file.unlink()
+    _run("tar", "-C", str(root), "-cf", str(folder / "root.tar"), ".")
+    shutil.rmtree(root)
+
+
+def _make_repository(folder: Path, *, installed: Path) -> None:
+    (folder / "partial").mkdir(parents=True)
+    _run(
+        "apt-get", "install", "--download-only", "--yes", "--no-install-recommends",
+        "-o", f"Dir::State::status={installed}", "-o", f"Dir::Cache::archives={folder}",
+        "-o", "Dir::Cache::pkgcache=", "-o", "Debug::NoLocking=true", *_OFFERED,
+    )  # fmt: skip
+    for file in folder.glob("*%*.deb"):  # apt would take the escaped colon of an epoch for a colon
+        file.rename(file.with_name(file.name.replace("%", "")))
+    (folder / "Packages").write_text(_run("dpkg-scanpackages", ".", folder=folder))
+
+
+def _codename() -> str:
+    return platform.freedesktop_os_release()["VERSION_CODENAME"]
+
+
+def _mirror() -> str:
+    """Return the address from which this machine gets the packages of its distribution."""
+    selection = (f"Release: {_codename()}", "Component: main")
+    listing = ("apt-get", "indextargets", "--format", "$(REPO_URI)", *selection)
+    if not _run(*listing):
+        _run("apt-get", "update")
+    return _run(*listing).split()[0]
+
+
+def _python_version() -> str:
+    """Return the version of the distribution's Python, which the hosts have, too."""
+    return _run("/usr/bin/python3", "--version").split()[1]
+
+
+def _run(*words: str, folder: Path | None = None) -> str:
+    done = subprocess.run(words, cwd=folder, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{' '.join(words)}: {done.stdout[-2000:]}{done.stderr[-2000:]}"
+    return done.stdout

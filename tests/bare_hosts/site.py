@@ -1,0 +1,170 @@
+"""Fresh Debian hosts with systemd and sshd, and an administrator's machine, on an internal network.
+
+They are podman containers. The root of a host is an ordinary user of this machine, and has rights only in
+the namespaces of its container. Packages come from mounted folders, as the network has no way out.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from tests.bare_hosts import downloads
+from tests.cluster import until
+from tests.command import ROOT
+from tests.needs import need, need_program
+from tests.servers import podman
+from tests.servers.podman import Podman
+
+ADMIN = "admin"
+"""The administrator's machine: it has this checkout with its environment, and the SSH key."""
+HOSTS = ("h1", "h2", "h3", "h4")
+"""The names that all machines resolve."""
+LOGIN = "deploy"
+"""The user with sudo; `root@HOST` works, too."""
+LONG = 900.0
+
+_IMAGE = "localhost/bare-host"
+_NETWORK = "bare-hosts"
+_SUBNET = "10.231.43"
+_FIRST_ID = 1_000_000
+"""The user and the group of this machine that are root on a host."""
+_BOOT = "mount --make-rshared / && exec /sbin/init"
+"""A kernel starts systemd with shared mounts, and units with credentials need them."""
+_PREPARE_HOST = f"""
+useradd --create-home --shell /bin/bash {LOGIN}
+echo '{LOGIN} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{LOGIN}
+for user in root {LOGIN}; do
+    home=$(getent passwd $user | cut -d: -f6)
+    install -d -m 700 -o $user $home/.ssh
+    echo "$1" | install -m 600 -o $user /dev/stdin $home/.ssh/authorized_keys
+done
+echo 'deb [trusted=yes] file:/mnt/apt ./' > /etc/apt/sources.list
+printf '[global]\\nno-index = true\\nfind-links = /mnt/wheels\\n' > /etc/pip.conf
+cat /etc/ssh/ssh_host_ed25519_key.pub
+"""
+_PREPARE_ADMIN = f"""
+install -d -m 700 ~/.ssh
+ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519
+echo 'User {LOGIN}' > ~/.ssh/config
+cat ~/.ssh/id_ed25519.pub
+"""
+
+
+def address(name: str) -> str:
+    """Return the IP address of a machine."""
+    return f"{_SUBNET}.{10 + (ADMIN, *HOSTS).index(name)}"
+
+
+class Site:
+    """The machines of one network; they end with `close`, or with this process."""
+
+    def __init__(self) -> None:
+        need(podman.is_installed(), "podman, and the rights of root")
+        need_program("debootstrap")
+        need_program("dpkg-scanpackages")
+        self._system = downloads.system()
+        self._wheels = downloads.wheels()
+        self.engine = Podman()
+        self.shared = self.engine.folder / "shared"
+        """A folder that has the same path on the administrator's machine."""
+        self.shared.mkdir()
+        self.engine.run("import", "--quiet", str(self._system / "root.tar"), _IMAGE)
+        self.engine.run(
+            "network", "create", "--internal", "--disable-dns", "--subnet", f"{_SUBNET}.0/24", _NETWORK
+        )  # fmt: skip
+        self._start_admin()
+        self._public_key = self.sh(ADMIN, _PREPARE_ADMIN)
+
+    def start(self, *names: str) -> None:
+        """Boot fresh hosts, and wait until they accept logins."""
+        for name in names:
+            ids = f"0:{_FIRST_ID}:65536"
+            self.engine.run(
+                "create", *self._network_options(name), "--uidmap", ids, "--gidmap", ids,
+                "--cap-add", "SYS_ADMIN,SYS_BOOT,SYS_PTRACE,NET_ADMIN", "--systemd", "always", "--cgroupns", "private",
+                "--env", "container=podman",
+                "--volume", f"{self._system / 'apt'}:/mnt/apt:ro",
+                "--volume", f"{self._wheels}:/mnt/wheels:ro",
+                _IMAGE, "sh", "-c", _BOOT,
+            )  # fmt: skip
+            self.power_on(name)
+            host_key = self.sh(name, _PREPARE_HOST, self._public_key)
+            known = f"{name},{address(name)} {host_key}"
+            self.sh(ADMIN, 'echo "$1" >> ~/.ssh/known_hosts', known)
+
+    def power_on(self, name: str) -> None:
+        """Boot a host that is off, and wait until it accepts logins."""
+        self.engine.run("start", name)
+        until(
+            lambda: self.run(name, "systemctl", "is-active", "ssh").returncode == 0,
+            f"sshd of {name} runs",
+            pause=0.5,
+        )
+
+    def power_off(self, name: str) -> None:
+        """Shut a host down in order, and wait until it is off."""
+        self.engine.run("kill", "--signal", "RTMIN+4", name)  # what `systemctl poweroff` does
+        self.engine.run("wait", name, timeout=LONG)
+
+    def reboot(self, name: str) -> None:
+        """Shut a host down in order, and boot it again."""
+        self.power_off(name)
+        self.power_on(name)
+
+    def remove(self, *names: str) -> None:
+        """Destroy hosts at once; `start` makes fresh ones with their names."""
+        self.engine.run("rm", "--force", "--time", "0", *names)
+
+    def command(
+        self, name: str, *words: str, env: Mapping[str, str] | None = None, folder: Path | str = "/"
+    ) -> list[str]:
+        """Return the command line that runs a program as root on a machine."""
+        variables = [f"--env={key}={value}" for key, value in (env or {}).items()]
+        settings = [f"{key}={value}" for key, value in self.engine.environ.items()]
+        options = ["--interactive", "--workdir", str(folder), *variables]
+        return ["env", *settings, "podman", "exec", *options, name, *words]
+
+    def run(
+        self,
+        name: str,
+        *words: str,
+        env: Mapping[str, str] | None = None,
+        folder: Path | str = "/",
+        stdin: str = "",
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a program as root on a machine."""
+        return subprocess.run(
+            self.command(name, *words, env=env, folder=folder),
+            input=stdin, capture_output=True, text=True, timeout=LONG, check=False,
+        )  # fmt: skip
+
+    def sh(self, name: str, script: str, *arguments: str) -> str:
+        """Run a shell script that must succeed, and return its output."""
+        done = self.run(name, "sh", "-ec", script, "sh", *arguments)
+        assert done.returncode == 0, f"{name}: {script}: {done.stdout}{done.stderr}"
+        return done.stdout.strip()
+
+    def close(self) -> None:
+        """Destroy all machines."""
+        self.engine.close()
+
+    def _start_admin(self) -> None:
+        folders = {ROOT, Path(sys.prefix), self.shared}
+        if sys.base_prefix != "/usr":
+            folders.add(Path(sys.base_prefix))
+        volumes = [f"--volume={folder}:{folder}" for folder in sorted(folders)]
+        path = f"PATH={Path(sys.executable).parent}:/usr/sbin:/usr/bin"
+        self.engine.run(
+            "run", "--detach", "--init", *self._network_options(ADMIN), *volumes,
+            "--env", path, "--env", "LANG=C.UTF-8", _IMAGE, "sleep", "infinity",
+        )  # fmt: skip
+
+    def _network_options(self, name: str) -> Sequence[str]:
+        names = [f"--add-host={other}:{address(other)}" for other in HOSTS if other != name]
+        return [
+            "--name", name, "--hostname", name, "--network", _NETWORK, "--ip", address(name),
+            "--dns", "none", "--http-proxy=false", *names,
+        ]  # fmt: skip
