@@ -53,16 +53,9 @@ def wheels() -> Path:
 
 def _locked_by_webshop() -> list[str]:
     """Return the versions in the lock file of the web shop that its workers need."""
-    packages = tomllib.loads((ROOT / "recipes/webshop/uv.lock").read_text())["package"]
-    by_name = {package["name"]: package for package in packages}
-    waiting = [needed["name"] for needed in by_name["webshop"]["dependencies"]]
-    found = {}
-    while waiting:
-        package = by_name[waiting.pop()]
-        if "registry" in package["source"]:
-            found[package["name"]] = package["version"]
-        waiting += [needed["name"] for needed in package.get("dependencies", ())]
-    return sorted(f"{name}=={version}" for name, version in found.items())
+    export = [sys.executable, "-m", "uv", "export", "--quiet", "--frozen", "--no-default-groups"]
+    export += ["--no-emit-local", "--no-hashes", "--no-header", "--no-annotate"]
+    return _run(*export, folder=ROOT / "recipes/webshop").splitlines()
 
 
 def _cached(kind: str, identity: Sequence[str], make: Callable[[Path], None]) -> Path:
