@@ -1,10 +1,13 @@
-"""Starts hosts for trials by hand: `python -m tests.bare_hosts h1 h2 h3`. Ctrl-C destroys them."""
+"""Starts hosts for trials by hand: `python -m tests.bare_hosts h1 h2 h3`. Ctrl-C destroys them.
+
+A host that shuts down, as after `sudo reboot`, boots again.
+"""
 
 from __future__ import annotations
 
 import shlex
-import signal
 import sys
+import time
 from contextlib import closing, suppress
 
 from tests.bare_hosts.site import ADMIN, HOSTS, Site
@@ -19,7 +22,11 @@ def main(names: list[str]) -> None:
         print(f"export {shlex.join(settings)}")
         print(f"podman exec -it {ADMIN} bash    # has flowctl, ssh and the folder {site.shared}")
         sys.stdout.flush()
-        signal.pause()
+        while True:
+            ended = site.engine.run("ps", "--filter=status=exited", "--format={{.Names}}")
+            for name in ended.split():
+                site.power_on(name)
+            time.sleep(2)
 
 
 main(sys.argv[1:])

@@ -6,6 +6,7 @@ the namespaces of its container. Packages come from mounted folders, as the netw
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -26,13 +27,22 @@ LOGIN = "deploy"
 """The user with sudo; `root@HOST` works, too."""
 LONG = 900.0
 
+_NOT_RUNNING = 255
+"""The exit code of `podman exec` for a container that has ended."""
+_INSTALL = "sh .ci/servers hosts"
 _IMAGE = "localhost/bare-host"
 _NETWORK = "bare-hosts"
 _SUBNET = "10.231.43"
 _FIRST_ID = 1_000_000
 """The user and the group of this machine that are root on a host."""
-_BOOT = "mount --make-rshared / && exec /sbin/init"
-"""A kernel starts systemd with shared mounts, and units with credentials need them."""
+_BOOT = """
+umount --recursive /sys/fs/cgroup
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount --make-rshared /
+echo "$container_uuid" > /etc/machine-id
+exec /sbin/init
+"""
+"""As on a real host: control groups of version 2, and shared mounts, which units with credentials need."""
 _PREPARE_HOST = f"""
 useradd --create-home --shell /bin/bash {LOGIN}
 echo '{LOGIN} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{LOGIN}
@@ -43,6 +53,8 @@ for user in root {LOGIN}; do
 done
 echo 'deb [trusted=yes] file:/mnt/apt ./' > /etc/apt/sources.list
 printf '[global]\\nno-index = true\\nfind-links = /mnt/wheels\\n' > /etc/pip.conf
+rm /etc/ssh/ssh_host_*
+ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
 cat /etc/ssh/ssh_host_ed25519_key.pub
 """
 _PREPARE_ADMIN = f"""
@@ -58,13 +70,23 @@ def address(name: str) -> str:
     return f"{_SUBNET}.{10 + (ADMIN, *HOSTS).index(name)}"
 
 
+def _delegate_control_group(pid: str) -> None:
+    """Give a container's own control group to its root; runc omits that if a machine has both versions."""
+    own = Path(f"/proc/{pid}/cgroup").read_text().rpartition("0::/")[2].strip()
+    assert "libpod" in own, f"the container has no control group of its own: {own}"
+    hybrid = Path("/sys/fs/cgroup/unified")
+    group = (hybrid if hybrid.is_dir() else hybrid.parent) / own
+    for name in (".", "cgroup.procs", "cgroup.subtree_control", "cgroup.threads"):
+        os.chown(group / name, _FIRST_ID, _FIRST_ID)
+
+
 class Site:
     """The machines of one network; they end with `close`, or with this process."""
 
     def __init__(self) -> None:
         need(podman.is_installed(), "podman, and the rights of root")
-        need_program("debootstrap")
-        need_program("dpkg-scanpackages")
+        need_program("debootstrap", _INSTALL)
+        need_program("dpkg-scanpackages", _INSTALL)
         self._system = downloads.system()
         self._wheels = downloads.wheels()
         self.engine = Podman()
@@ -84,11 +106,11 @@ class Site:
             ids = f"0:{_FIRST_ID}:65536"
             self.engine.run(
                 "create", *self._network_options(name), "--uidmap", ids, "--gidmap", ids,
-                "--cap-add", "SYS_ADMIN,SYS_BOOT,SYS_PTRACE,NET_ADMIN", "--systemd", "always", "--cgroupns", "private",
-                "--env", "container=podman",
+                "--cap-add", "SYS_ADMIN,SYS_PTRACE,NET_ADMIN,AUDIT_WRITE", "--systemd", "always",
+                "--cgroupns", "private", "--tty",
                 "--volume", f"{self._system / 'apt'}:/mnt/apt:ro",
                 "--volume", f"{self._wheels}:/mnt/wheels:ro",
-                _IMAGE, "sh", "-c", _BOOT,
+                _IMAGE, "sh", "-ec", _BOOT,
             )  # fmt: skip
             self.power_on(name)
             host_key = self.sh(name, _PREPARE_HOST, self._public_key)
@@ -97,12 +119,16 @@ class Site:
 
     def power_on(self, name: str) -> None:
         """Boot a host that is off, and wait until it accepts logins."""
+        self.engine.run("init", name)
+        _delegate_control_group(self.engine.run("inspect", "--format={{.State.Pid}}", name))
         self.engine.run("start", name)
-        until(
-            lambda: self.run(name, "systemctl", "is-active", "ssh").returncode == 0,
-            f"sshd of {name} runs",
-            pause=0.5,
-        )
+
+        def accepts_logins() -> bool:
+            done = self.run(name, "systemctl", "is-active", "ssh", "systemd-user-sessions")
+            assert done.returncode != _NOT_RUNNING, self.engine.run("logs", name)
+            return done.stdout.split() == ["active", "active"]
+
+        until(accepts_logins, f"{name} accepts logins", pause=0.5)
 
     def power_off(self, name: str) -> None:
         """Shut a host down in order, and wait until it is off."""
