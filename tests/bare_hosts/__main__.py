@@ -10,7 +10,7 @@ import sys
 import time
 from contextlib import closing, suppress
 
-from tests.bare_hosts.site import ADMIN, HOSTS, Site
+from tests.bare_hosts.machines import ADMIN, HOSTS, Site
 
 
 def main(names: list[str]) -> None:

@@ -38,11 +38,13 @@ _FIRST_ID = 1_000_000
 _BOOT = """
 umount --recursive /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
+cat /proc/sys/kernel/random/uuid > /run/boot-id
+mount --bind /run/boot-id /proc/sys/kernel/random/boot_id
 mount --make-rshared /
 echo "$container_uuid" > /etc/machine-id
 exec /sbin/init
 """
-"""As on a real host: control groups of version 2, and shared mounts, which units with credentials need."""
+"""As on a real host: control groups of version 2, an ID for each boot, and shared mounts for credentials."""
 _PREPARE_HOST = f"""
 useradd --create-home --shell /bin/bash {LOGIN}
 echo '{LOGIN} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{LOGIN}
@@ -190,7 +192,9 @@ class Site:
 
     def _network_options(self, name: str) -> Sequence[str]:
         names = [f"--add-host={other}:{address(other)}" for other in HOSTS if other != name]
+        # Fixed, as the others remember it across a reboot.
+        hardware = f"02:00:00:00:00:{address(name).rpartition('.')[2]}"
         return [
             "--name", name, "--hostname", name, "--network", _NETWORK, "--ip", address(name),
-            "--dns", "none", "--http-proxy=false", *names,
+            "--mac-address", hardware, "--dns", "none", "--http-proxy=false", *names,
         ]  # fmt: skip
