@@ -2,6 +2,7 @@
 
 They are podman containers. The root of a host is an ordinary user of this machine, and has rights only in
 the namespaces of its container. Packages come from mounted folders, as the network has no way out.
+Unlike real hosts, they share the clock and the boot ID of this machine's kernel.
 """
 
 from __future__ import annotations
@@ -38,13 +39,12 @@ _FIRST_ID = 1_000_000
 _BOOT = """
 umount --recursive /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
-cat /proc/sys/kernel/random/uuid > /run/boot-id
-mount --bind /run/boot-id /proc/sys/kernel/random/boot_id
+umount /var/log/journal
 mount --make-rshared /
 echo "$container_uuid" > /etc/machine-id
 exec /sbin/init
 """
-"""As on a real host: control groups of version 2, an ID for each boot, and shared mounts for credentials."""
+"""As on a real host: control groups of version 2, a journal that lasts, and shared mounts for credentials."""
 _PREPARE_HOST = f"""
 useradd --create-home --shell /bin/bash {LOGIN}
 echo '{LOGIN} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{LOGIN}
