@@ -1,14 +1,17 @@
-"""Nodes, agents, deployments, workers and the leading scheduler."""
+"""Nodes, agents, deployments, workers and schedulers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
+from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Scheduler, Worker
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
+from flowctl.process.systemd import START_AGENT
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
@@ -67,8 +70,14 @@ def describe_effect(found: Agent) -> str:
     if desired is Desired.STOPPED:
         return f"agent {found.name} is {found.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
-    remedy = "flowctl up -d, or agentd on its host"
-    return f"agent {found.name} is {found.status}: it {later} when it is started ({remedy})"
+    return f"agent {found.name} is {found.status}: it {later} when it is started ({_start(found)})"
+
+
+def _start(found: Agent) -> str:
+    """Return how to start an agent again."""
+    if found.resources.is_service:
+        return f"on its host: {START_AGENT}"
+    return "flowctl up -d, or agentd on its host"
 
 
 _NEXT = {
@@ -140,6 +149,12 @@ def workers(
     return list(found)
 
 
+def with_releases(control: Control, found: Iterable[Worker]) -> list[Worker]:
+    """Return workers with their `release`."""
+    releases = control.store.worker_reports.releases()
+    return [replace(item, release=releases.get((item.name, item.pid), "")) for item in found]
+
+
 def worker(control: Control, name: str) -> Worker:
     """Return the worker with this name.
 
@@ -169,7 +184,7 @@ def kill_worker(control: Control, name: str) -> Worker:
     if host.status in GONE:
         raise Refused(
             f"cannot kill worker {name}: agent {host.name} is {host.status}",
-            remedy="flowctl up -d, or start agentd on its host",
+            remedy=_start(host),
         )
 
     def kill() -> Worker:
@@ -192,6 +207,11 @@ def agent_assignments(control: Control, agent: str) -> tuple[list[Deployment], l
     """Return the deployments and workers of an agent in all networks, also if one is selected."""
     fleet = control.store.fleet
     return list(fleet.deployments(agent=agent)), list(fleet.workers(agent=agent))
+
+
+def schedulers(control: Control) -> list[Scheduler]:
+    """Return the leader, the standbys, and the schedulers that have ended without a successor."""
+    return control.store.schedulers.schedulers()
 
 
 def last_lease(control: Control) -> Lease | None:
