@@ -30,6 +30,7 @@ from flowctl.recipe.syntax import times
 from flowctl.services.calls import calls, canvases, failures, replays
 from flowctl.services.cluster import processors
 from flowctl.services.local import comparisons
+from flowctl.services.maintenance import database
 from flowctl.services.monitoring import waits
 from flowctl.services.networks import (
     applying,
@@ -83,7 +84,7 @@ class Flow:
         """Open the connections without `with`; call `close` at the end.
 
         Raises:
-            SchemaMismatch: the database is older or newer than this program.
+            SchemaMismatch: the database is older than 0.5.0, or a later migration excludes this program.
         """
         self._session.open()
         return self
@@ -211,6 +212,7 @@ class Flow:
         chosen = call_selectors.selecting(control, CallFilter(), tags, ran_by)
         planned = replay_plans.plan(control, chosen)
         if not dry_run:
+            database.require_own_schema(control)
             replay_plans.carry_out(control, planned)
         return planned
 
@@ -277,6 +279,7 @@ class Flow:
             Refused: the code does not exist, or was withdrawn and no `canary` is given; with `wait`, a processor cannot start.
         """
         control = self._session.control.with_comment(comment)
+        database.require_own_schema(control)
         if celery or django or not recipe:
             recipe = python_flows.place_of(str(recipe), celery=celery, django=django)
         if not recipe:

@@ -114,7 +114,7 @@ class ClientSession(ProcessBound):
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.
 
         Raises:
-            SchemaMismatch: the database is older or newer than this program.
+            SchemaMismatch: the database is older than 0.5.0, or a later migration excludes this program.
         """
         self._on_use()
         with self._lock:
@@ -126,7 +126,7 @@ class ClientSession(ProcessBound):
             self.settings.paths.make()
         with ExitStack() as opening:
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
-            database.make_ready(control)
+            database.make_ready(control, allow_older=True)
             self._opened = opening.pop_all()
         return control.for_user("python")
 

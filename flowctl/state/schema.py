@@ -19,6 +19,7 @@ import msgspec
 from flowctl.errors import SchemaMismatch
 from flowctl.state.db import all_tables, tables, value_tables
 from flowctl.state.db.database import (
+    OLDEST_SCHEMA,
     SCHEMA_VERSION,
     Repository,
     reading,
@@ -83,6 +84,7 @@ class Schema(Repository):
 
     @writing
     def _migrate_in_use(self) -> list[str]:
+        self.database.is_older = False
         self._lock()
         self.refuse_old_processes()
         return self.migrate_to(required_version())
@@ -113,6 +115,11 @@ class Schema(Repository):
             return False
         names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
         return all(needs(name) <= required_version() for (name,) in names)
+
+    def accept_older(self, version: int) -> bool:
+        """Adapt the queries to this version if it is that of 0.5.0, and return whether it is."""
+        self.database.is_older = version == OLDEST_SCHEMA
+        return self.database.is_older
 
     @snapshot
     def own_tables(self) -> set[str]:

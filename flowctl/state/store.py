@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from flowctl.state.fleet.hosts import Hosts
     from flowctl.state.fleet.schedulers import Schedulers
     from flowctl.state.fleet.scheduling import Scheduling
+    from flowctl.state.fleet.upgrades import Upgrades
     from flowctl.state.fleet.worker_reports import WorkerReports
     from flowctl.state.networks.flows import Flows
     from flowctl.state.networks.journal import Journal
@@ -190,6 +191,8 @@ class Store:
     """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Nodes, agents, deployments, workers."""
+    upgrades: Upgrades = _repository("fleet.upgrades", "Upgrades")
+    """The processes of the previous release."""
     hosts: Hosts = _repository("fleet.hosts", "Hosts")
     """The hosts of `flowctl host`, with their SSH addresses."""
     schedulers: Schedulers = _repository("fleet.schedulers", "Schedulers")
@@ -272,6 +275,10 @@ class Store:
         """
         return self._schema.migrate()
 
+    def check_migratable(self) -> None:
+        """Raise `Refused` while daemons or workers run that could not use the migrated database."""
+        self._schema.refuse_old_processes()
+
     def schema(self) -> tuple[int, int]:
         """Return the present schema version (0: none) and the required one."""
         try:
@@ -304,6 +311,23 @@ class Store:
         except SchemaMismatch as error:
             if error.found < error.required or not self._schema.is_compatible():
                 raise
+
+    def check_for_sender(self) -> None:
+        """Check the schema version for a sender, which also works with that of 0.5.0.
+
+        Raises:
+            SchemaMismatch: the schema is older than that, or a later migration excludes this program.
+        """
+        try:
+            self.check_compatible()
+        except SchemaMismatch as error:
+            if not self._schema.accept_older(error.found):
+                raise
+
+    @property
+    def is_older(self) -> bool:
+        """Whether `check_for_sender` has found the schema of 0.5.0, and no query since then a newer one."""
+        return self._schema.database.is_older
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""

@@ -13,6 +13,7 @@ import pytest
 from msgspec import json
 
 from flowctl import __version__
+from flowctl.errors import SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.releases import UNREPORTED
@@ -307,6 +308,49 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
 
 
 @pytest.mark.slow("releases")
+def test_a_caller_reads_its_schema_and_learns_whether_its_processes_run(
+    shared_postgres: PostgresServer, interpreter: subprocess.Popen[str]
+) -> None:
+    url = shared_postgres.database()
+    old = PreviousStore(interpreter, url)
+    old("store.migrate()")
+    rights = "role=Role.CALLER, networks=('shop',), sockets=('shop/parse.rows',)"
+    account = f"Account(name='mixed_caller', {rights}, created_by='', created_at=after(0))"
+    old(f"store.accounts.add({account}, 'secret')")
+    caller_url = f"postgresql://mixed_caller@{url.partition('@')[2]}"
+    with closing(open_store(caller_url)) as caller, closing(open_store(url)) as owner:
+        caller.check_for_sender()
+        assert caller.flows.sockets("shop") == []
+        assert caller.traffic.keys.present("shop", [A]) == {A: A}
+        assert not caller.renaming.history().changes
+        assert caller.upgrades.has_older_processes()
+        owner.migrate()
+        assert not caller.upgrades.has_older_processes()
+        stores.beat(owner, "h1", version=PREVIOUS.version)
+        assert caller.upgrades.has_older_processes()
+        stores.beat(owner, "h1", version=__version__)
+        assert not caller.upgrades.has_older_processes()
+        old(f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=3), {HOUR})")
+        assert caller.upgrades.has_older_processes()
+        owner.drop()
+
+
+def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> None:
+    database, later = store.scheduling.database, store.schema()[1] + 1
+
+    def run(statement: str) -> None:
+        database.run(lambda: database.execute(statement), Mode.WRITE)
+
+    run(f"INSERT INTO schema_version VALUES ({later}, 'later.sql', 0)")
+    try:
+        store.check_for_sender()
+        run(f"UPDATE schema_version SET name = 'x_needs_{later:04}.sql' WHERE version = {later}")
+        with pytest.raises(SchemaMismatch):
+            store.check_for_sender()
+    finally:
+        run(f"DELETE FROM schema_version WHERE version = {later}")
+
+
 def test_its_workers_and_its_leader_are_known_by_their_missing_release(
     store: Store, old: PreviousStore
 ) -> None:

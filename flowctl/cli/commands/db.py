@@ -51,6 +51,9 @@ def migrate(ctx: typer.Context) -> None:
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:
+        found, required = database.schema_versions(control)
+        if 0 < found < required:
+            print_message(session.flags, database.CLIENTS_FIRST)
         done = database.migrate(control)
     message = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
     _show_result(session.flags, message, {"migrated": done})

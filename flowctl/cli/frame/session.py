@@ -42,11 +42,13 @@ class Session:
         prepare: Callable[[Control], None] | None = None,
         timeout: float = 0.0,
         allow_newer: bool = False,
+        allow_older: bool = False,
     ) -> Iterator[Control]:
         """Open the control; create an embedded database if it does not exist.
 
         `prepare` is called before the schema is checked. `timeout` limits all operations together, in
-        seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work.
+        seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work,
+        and `allow_older` also that of 0.5.0.
         """
         from flowctl.services.maintenance import database
 
@@ -58,7 +60,7 @@ class Session:
         ):
             if prepare:
                 prepare(control)
-            database.make_ready(control, allow_newer=allow_newer)
+            database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             yield control.for_user("cli", typed.decode(errors="replace"))
 

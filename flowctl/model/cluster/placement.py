@@ -43,6 +43,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """Number of deployments of the processor, which share its rate limit."""
     doomed: int = 0
     """Process ID of a worker that a user wants to kill; 0 for none."""
+    superseded: int = 0
+    """Process ID of a worker that is to be replaced after its running calls; 0 for none."""
     commit: str = ""
     """For a git source without a commit: the one that other workers of this version run."""
     canary: CanarySide | None = None

@@ -9,11 +9,17 @@ from typing import Any
 from flowctl.services.control import Control
 from flowctl.services.values import collection, transfers
 
+CLIENTS_FIRST = (
+    "upgrade flowctl in your applications first: a client of 0.5.0 continues while it runs, but cannot"
+    " start after the migration; the new one works before and after it. See docs/guides/upgrading.md"
+)
 
-def make_ready(control: Control, *, allow_newer: bool = False) -> None:
+
+def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool = False) -> None:
     """Check the schema; create it in an empty local database.
 
-    With `allow_newer`, later migrations are accepted unless they exclude this program.
+    With `allow_newer`, later migrations are accepted unless they exclude this program. `allow_older` also accepts
+    the schema of 0.5.0, on which sends work; what needs a later migration raises `SchemaMismatch` when it is used.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.
@@ -21,10 +27,17 @@ def make_ready(control: Control, *, allow_newer: bool = False) -> None:
     found, _ = control.store.schema()
     if found == 0 and control.settings.state.startswith("sqlite:"):
         control.store.migrate()
-    if allow_newer:
+    if allow_older:
+        control.store.check_for_sender()
+    elif allow_newer:
         control.store.check_compatible()
     else:
         control.store.check_schema()
+
+
+def require_own_schema(control: Control) -> None:
+    """Raise `SchemaMismatch` unless the schema is that of this program; call it before a sender changes networks."""
+    control.store.check_schema()
 
 
 def schema_versions(control: Control) -> tuple[int, int]:

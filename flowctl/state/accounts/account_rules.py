@@ -547,6 +547,9 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
+# Senders look whether processes of the previous release run.
+_allow_callers("agent", privileges="SELECT (version, status, heartbeat_at)")
+_allow_callers("worker_report", privileges="SELECT (expires_at, release_expires_at)")
 _allow_callers("name_change")
 _allow_callers("reused_key")
 _allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")

@@ -72,6 +72,8 @@ def look_up(database: Database, query: str, looks: Sequence[Row]) -> list[Row]:
         return []
     if database.unlimited is not database:
         query = cast("ScopedDatabase", database).limit(query)
+    if database.is_older:
+        query = database.for_older_schema(query)
     with representable():
         return list(database.driver.look_up(database.cursor(), query, looks))
 

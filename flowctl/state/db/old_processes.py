@@ -17,16 +17,20 @@ from flowctl import decoding
 from flowctl.errors import Refused
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.reports import process_name
-from flowctl.state.db.database import Database
+from flowctl.state.db.database import OLDEST_SCHEMA, Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
 
-OLDEST_SCHEMA = 39
-"""The schema of 0.5.0, the oldest release whose processes may run during a migration."""
 _OLDEST_VERSION = (0, 5)
 _EARLIER = "before 0.5.0"
 _REPORTS_SCHEMA = 24
 """From this schema on, workers confirm in `worker_report` instead of `lease`."""
+_FINISHING_SCHEMA = 27
+"""That of 0.3.0, whose workers are the first that finish calls of any length when they are stopped."""
+_PAUSE_FIRST = (
+    "; these workers interrupt calls after 30 s, so first run `flowctl pause network NAME` of their"
+    " release, and wait until none is busy"
+)
 
 _SECOND = 1_000_000
 _AGENT_SILENCE = 30 * _SECOND
@@ -102,9 +106,10 @@ def refuse(database: Database, schema: int) -> None:
     if len(found) > _LISTED:
         lines.append(f"  and {len(found) - _LISTED} more")
     seconds = ceil((max(item.until for item in found) - now) / _SECOND)
+    steps = _how_to_stop(found) + (_PAUSE_FIRST if schema < _FINISHING_SCHEMA else "")
     raise Refused(
         "\n".join(lines),
-        remedy=f"{_how_to_stop(found)}; a process that has ended can stay listed for {seconds} s;"
+        remedy=f"{steps}; a process that has ended can stay listed for {seconds} s;"
         " see docs/guides/upgrading.md",
     )
 

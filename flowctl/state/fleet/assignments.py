@@ -61,7 +61,8 @@ def _of_network(
     collectors = read_collectors(database, network)
     unpaced = _unpaced_plugs(database, network, sockets)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
-    shares, to_kill = _shares(database, network, names), _pids_to_kill(database, network)
+    shares = _shares(database, network, names)
+    to_kill, to_replace = _pids_to_end(database, network)
     known, canaries = _sides(database, processors)
     secrets = _secrets(database, network, [*processors, *known.values()])
     commits = _running_commits(database, network, list(known.values()))
@@ -94,6 +95,7 @@ def _of_network(
                 canary=canaries.get(deployment.processor),
                 workers=max(1, shares[deployment.processor]),
                 doomed=to_kill.get(deployment.name, 0),
+                superseded=to_replace.get(deployment.name, 0),
                 commit=commits.get(deployment.processor, ""),
             )
         )
@@ -187,10 +189,12 @@ def _running_commits(
     }
 
 
-def _pids_to_kill(database: Database, network: str) -> dict[str, int]:
-    """Return the pids that are to be killed, by deployment."""
-    fields = (WorkerRow.deployment, WorkerRow.doomed)
-    return dict(select(database, fields, WorkerRow.network == network, WorkerRow.doomed > 0))
+def _pids_to_end(database: Database, network: str) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the pids that are to be killed, and those that are to be replaced, by deployment."""
+    fields = (WorkerRow.deployment, WorkerRow.doomed, WorkerRow.superseded)
+    is_to_end = (WorkerRow.doomed > 0) | (WorkerRow.superseded > 0)
+    rows = select(database, fields, WorkerRow.network == network, is_to_end)
+    return {name: pid for name, pid, _ in rows}, {name: pid for name, _, pid in rows}
 
 
 def _shares(database: Database, network: str, processors: list[str]) -> Counter[str]:

@@ -363,6 +363,7 @@ class Fleets(Repository):
         old = load(self.database, Worker, WorkerRow, WorkerRow.name == beat.name)
         if old and old[0].pid != beat.pid:
             values["doomed"] = 0  # that process has ended
+            values["superseded"] = 0
             forget_reports(self.database, beat.name, old[0].pid)
         if old:
             update(self.database, WorkerRow, [WorkerRow.name == beat.name], **values)
