@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import os
 from typing import Any, NoReturn
 
 JSON, BYTES = "application/json", "application/octet-stream"
@@ -159,11 +160,19 @@ def has_files(body: bytes) -> bool:
 def write_json(value: Any, call: dict[str, Any]) -> bytes:
     """Return a value as JSON; what is large, or not JSON, is written to files and replaced by references."""
     try:
-        body: bytes | None = encode(value).encode()
+        text = encode(value)
     except TypeError:
-        body = None
-    if body and len(body) <= LARGE:
+        text = ""
+    body = text.encode()
+    if body and len(body) <= LARGE and '"$flowctl_unset"' not in text:
         return body
+    from flowctl.portable import older_readers
     from flowctl.portable.value_files import ValueWriter
 
-    return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)
+    folder = call.get("values") or ""
+    with older_readers.known_by(lambda: _has_file(folder, older_readers.MARKER)):
+        return ValueWriter(folder, call["id"]).dump(value, body)
+
+
+def _has_file(folder: str, name: str) -> bool:
+    return bool(folder) and os.path.exists(os.path.join(folder, name))

@@ -35,7 +35,13 @@ from flowctl.services.access import former_rights
 from flowctl.services.cluster import extensions
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
-from flowctl.services.networks import affected, comments, operating_state, renamed_queues
+from flowctl.services.networks import (
+    affected,
+    comments,
+    older_rules,
+    operating_state,
+    renamed_queues,
+)
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
 from flowctl.services.sources import env_files
@@ -472,6 +478,7 @@ def check(control: Control, planned: Plan) -> None:
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
+    older_rules.check(control, planned.changes)
 
 
 def check_links(control: Control, changes: Changes) -> None:

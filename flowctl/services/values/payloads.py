@@ -17,6 +17,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
+from flowctl.portable import older_readers
 from flowctl.portable.references import (
     KEY,
     LARGE,
@@ -27,6 +28,7 @@ from flowctl.portable.references import (
 )
 from flowctl.portable.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
 from flowctl.portable.value_formats import FORMATS
+from flowctl.services.cluster import older_workers
 from flowctl.services.control import Control
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
@@ -44,7 +46,10 @@ def store_payloads(
         Unavailable: the store is full or unreachable.
     """
     is_needed = cache(lambda: _stores_plain_values(control))
-    with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
+    with (
+        tempfile.TemporaryDirectory(prefix="flowctl-") as folder,
+        older_readers.known_by(cache(lambda: older_workers.exist(control))),
+    ):
         written = [
             _write(item, folder)
             if isinstance(item, ObjectPayload)
