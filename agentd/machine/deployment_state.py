@@ -77,6 +77,8 @@ class WorkerProcess:
     """The last rollout whose environment it was given."""
     is_foreign: bool = False
     """Whether it was started for a deleted processor of the same name."""
+    is_superseded: bool = False
+    """Whether it is to be replaced although its version is the desired one, as after an upgrade."""
 
 
 @dataclass(slots=True)
@@ -162,8 +164,10 @@ class DeploymentState:
 
     @property
     def outdated(self) -> bool:
-        """Whether its worker runs another than the desired version."""
-        return self.worker is not None and self.version not in (None, self.worker.version)
+        """Whether its worker runs another than the desired version, or is superseded."""
+        if self.worker is None:
+            return False
+        return self.worker.is_superseded or self.version not in (None, self.worker.version)
 
 
 def worker_name(agent: str, assignment: Assignment) -> str:
@@ -276,6 +280,7 @@ def _supervise(
         or ending
         or worker.is_foreign
         or _is_too_old(state, worker)
+        or (_is_built(state) and worker.is_superseded)
         or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
     ):
         worker.is_draining = True
@@ -357,11 +362,20 @@ def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
         state.environment = state.environment_version = None
         if state.worker:
             state.worker.is_foreign = True
+    if state.worker and state.worker.pid and state.worker.pid == assignment.superseded:
+        _supersede(state, state.worker)
     state.assignment, state.removed, state.finished = assignment, False, False
     recorded = assignment.deployment
     state.reported = (recorded.status, recorded.reason, recorded.failed_version)
     if before not in (None, state.version):
         reset_failures(state)
+
+
+def _supersede(state: DeploymentState, worker: WorkerProcess) -> None:
+    """Build again first: the environment of an adopted worker belongs to the release that started it."""
+    if not worker.is_superseded:
+        worker.is_superseded = True
+        state.environment_version = None
 
 
 def reset_failures(state: DeploymentState) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from flowctl import __version__
 from flowctl.state import schema
 from flowctl.state.store import Store
 from tests.cluster import Cluster, until
@@ -55,7 +56,8 @@ def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store:
     """Upgrade the host of the scheduler to a broken version, and check that both daemons return."""
     earlier = (hosts.place("h1") / "current").resolve()
     leader, agent = store.scheduling.lease(), store.fleet.agent("h1")
-    failed = flowctl(checkout, cluster.env, "host", "upgrade", hosts.address("h1"), "-o", "json")
+    words = ["host", "upgrade", hosts.address("h1"), "-y", "-o", "json"]
+    failed = flowctl(checkout, cluster.env, *words)
     assert outcomes(failed, "said") == {
         "h1": "returned to the earlier version: the scheduler ended: no luck"
     }, failed.stderr
@@ -68,13 +70,19 @@ def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store:
     }
 
 
-def replace_workers(cluster: Cluster, store: Store, load: Load) -> set[int]:
-    """Restart the processors, and return the pids of the new workers when they serve calls."""
-    workers = running_workers(store)
-    cluster.flowctl("restart", "network", "far", "--wait", "--timeout", "60")
-    until(lambda: running_workers(store).isdisjoint(workers), "new workers run")
-    load.flows()
-    return running_workers(store)
+def add_extension(hosts: RemoteHosts) -> None:
+    """Install a source of facts on `h2`."""
+    (packages,) = hosts.place("h2").glob("current/lib/*/site-packages")
+    info = packages / "racks-1.0.dist-info"
+    files = {
+        packages / "racks.py": "def rack(): return {'rack': 'r7'}",
+        info / "METADATA": "Name: racks\nVersion: 1.0\n",
+        info / "entry_points.txt": "[flowctl.host_facts]\nrack = racks:rack\n",
+    }
+    files[info / "RECORD"] = "".join(f"{file.relative_to(packages)},,\n" for file in files)
+    info.mkdir()
+    for file, text in files.items():
+        file.write_text(text)
 
 
 def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
@@ -101,21 +109,33 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
         store = control.store
         assert store.schema()[0] < schema.required_version()
         with Load(hosts, "upgrade").send_load(cluster.env, released) as load:
-            cluster.flowctl("db", "migrate")
+            unconfirmed = cluster.invoke("host", "upgrade")
+            assert "applications first" in unconfirmed.stderr
+            assert unconfirmed.returncode == 2
+            unprepared = cluster.invoke("host", "upgrade", "@all", "127.0.0.1:1", "-y")
+            assert "not migrated" in unprepared.stderr
+            assert store.schema()[0] == PREVIOUS.schema
+
+            workers = running_workers(store)
+            fail_to_upgrade(broken, cluster, hosts, store)
+            assert store.schema()[0] == schema.required_version()
+            assert running_workers(store) == workers
             load.flows()
 
-            fail_to_upgrade(broken, cluster, hosts, store)
-            workers = replace_workers(cluster, store, load)
-            refused = flowctl(released, cluster.env, "ls", "agents")
-            assert f"needs {PREVIOUS.schema}" in refused.stderr
-
-            done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
+            add_extension(hosts)
+            done = cluster.invoke("host", "upgrade", "-o", "json")
             assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
             assert done.returncode == 0
             releases = outcomes(done, "release")
+            assert not store.upgrades.has_older_processes()
+            assert {worker.release for worker in store.fleet.workers()} == {__version__}
+            until(lambda: "r7" in str(store.fleet.agent("h2")), "the extension runs")
             load.flows()
+
+            workers = running_workers(store)
+            again = cluster.invoke("host", "upgrade", "-o", "json")
+            assert outcomes(again) == {"h1": "unchanged", "h2": "unchanged"}, again.stderr
             assert running_workers(store) == workers
-            replace_workers(cluster, store, load)
 
             run(later, "db", "migrate")
             fail_to_upgrade(later, cluster, hosts, store)

@@ -138,7 +138,7 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert cluster.flowctl("-n", "far", "call", "sum.up", "2") == "1002\n"
     os.kill(worker.pid, 0)
 
-    # A new version restarts the agent; the worker of the old one continues.
+    # A new version restarts the agent; then it replaces the worker.
     renewed = upgrade(
         cluster, changed_flowctl(tmp_path / "new", "flowctl/clock.py", "# renewed\n"), name
     )
@@ -152,7 +152,7 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
         (after,) = control.store.fleet.agents()
         assert (after.slots, after.labels) == (3, {"place": "far"})
         assert after.pid != agent.pid
-        os.kill(worker.pid, 0)
+        assert control.store.fleet.workers()[0].pid not in (0, worker.pid)
     assert cluster.flowctl("-n", "far", "call", "sum.up", "1") == "1001\n"
     (shown,) = cluster.json("host", "status")["items"]  # type: ignore[index]
     assert (shown["done"], shown["status"]) == ("runs", "running")

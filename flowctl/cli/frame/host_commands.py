@@ -48,10 +48,17 @@ Path = Annotated[
 ]
 
 
-def deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
+def deploy(
+    ctx: typer.Context,
+    words: list[str],
+    how: dict[str, str],
+    work: _Work,
+    *,
+    allow_older: bool = False,
+) -> None:
     """Install or upgrade hosts, and record their addresses."""
     session = session_of(ctx)
-    with session.control(allow_newer=True) as control:
+    with session.control(allow_newer=True, allow_older=allow_older) as control:
         targets = find_targets(control, words, how)
         host_install.check_shared(session.settings, targets)
         control.may_write()

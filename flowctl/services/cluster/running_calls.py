@@ -100,8 +100,11 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
         and worker.busy
         and (network, worker.processor) in names
     ]
-    if not workers:
-        return ""
+    return of_draining_workers(control, workers) if workers else ""
+
+
+def of_draining_workers(control: Control, workers: Sequence[Worker]) -> str:
+    """Return a sentence about the calls that delay the end of these workers."""
     remedy = f"flowctl kill {workers[0].name}"
     return f"waits for {_of_workers(control, workers)}; to interrupt: {remedy}"
 

@@ -204,6 +204,8 @@ def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -
     if not host_install.same_release(release, sent.own.name):
         release = f"{sent.own.name}-{secrets.token_hex(2)}"
         _build(shell, found, f"{found.path}/{release}", host.python, sent)
+        if found.release:
+            _keep_extensions(shell, f"{found.path}/{found.release}", f"{found.path}/{release}")
     if sent.secret_keys:
         file = f"{found.path}/{release}/{host_install.SECRET_KEYS}"
         shell.send(sent.secret_keys.encode(), file)
@@ -345,6 +347,12 @@ def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: Wheel
     except FlowError:
         shell.run(["rm", "-rf", "--", folder])
         raise
+
+
+def _keep_extensions(shell: Shell, earlier: str, folder: str) -> None:
+    program = [f"{folder}/bin/python", "-P", "-m", "flowctl.services.hosts.installed_extensions"]
+    if names := host_install.answer(shell.run([*program, earlier], timeout=LONG), list[str]):
+        shell.report(f"kept the extensions and what they need: {', '.join(names)}")
 
 
 def _look(shell: Shell, folder: str) -> Resident:

@@ -1,9 +1,13 @@
-"""Upgrades hosts one after the other, and returns a host to its earlier version if the new one fails.
+"""Upgrades a cluster: its database, then the daemons of its hosts, then their workers.
 
-First, on all hosts at once, the new version is installed beside the active one; this changes nothing that runs.
-Then one host after the other is switched and checked.
-The first failure ends the upgrade, so at most one host is ever without a working agent. Hosts with a
-scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
+1. On all hosts at once, the new version is installed beside the active one; this changes nothing that runs.
+2. The database is migrated, if all hosts are prepared.
+3. One host after the other is switched and checked, and returns to its earlier version if the new one fails.
+   Hosts with a scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
+4. On one host after the other, the workers of earlier versions are replaced.
+
+The first failure ends the upgrade, so at most one host is ever without a working agent. Each step finds out
+what is left to do, so an interrupted upgrade can be repeated.
 """
 
 from __future__ import annotations
@@ -11,9 +15,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
+from flowctl import __version__
 from flowctl.errors import FlowError
 from flowctl.model.cluster.fleet import Agent
-from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
+from flowctl.model.states import GONE, AgentStatus, DeploymentStatus, Desired
 from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
 from flowctl.services import waiting
@@ -22,10 +27,19 @@ from flowctl.services.hosts import host_install, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 from flowctl.services.hosts.ssh import Shell, reach
-from flowctl.text.formatting import first_of
+from flowctl.services.hosts.worker_replacement import replace_workers
+from flowctl.text.formatting import first_of, plural
 
 _SERVING = frozenset({DeploymentStatus.RUNNING, DeploymentStatus.UPDATING, DeploymentStatus.PAUSED})
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
+_DATABASE, _CLUSTER = "database", "cluster"
+"""In place of the name of a host in reports."""
+_OTHER_WORKERS = """
+import sys
+from flowctl.process.workers import running_workers
+print([worker.pid for worker in running_workers() if sys.argv[1] not in worker.python.split("/")])
+"""
+"""Prints the process IDs of the workers on a host that do not run from the folder of a release."""
 
 
 @dataclass(frozen=True)
@@ -49,23 +63,76 @@ class Upgrade:
     ) -> None:
         self._control, self._sent, self._report = control, sent, report
         self._prepared: dict[str, PreparedHost] = {}
+        self._outcomes: dict[str, HostOutcome] = {}
+        self._failed = ""
+        """The host whose failure has ended the upgrade."""
 
     def run(self, hosts: Sequence[HostAddress], ended: Callable[[str], None]) -> list[HostOutcome]:
         """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
-        schema, _ = self._control.store.schema()
-        outcomes = host_install.on_each(
-            hosts, lambda host: self._prepare(host, schema), self._report
+        found, required = self._control.store.schema()
+        if found < required:
+            self._control.store.check_migratable()
+        prepared = host_install.on_each(
+            hosts, lambda host: self._prepare(host, max(found, required)), self._report
         )
-        failed = ""
-        for index, host in sorted(enumerate(hosts), key=lambda item: self._has_scheduler(item[1])):
-            if host.name in self._prepared:
-                outcomes[index] = self._switch(self._prepared[host.name], failed)
-                failed = failed or (host.name if outcomes[index].error else "")
-            ended(host.name)
-        return outcomes
+        self._outcomes = {outcome.host: outcome for outcome in prepared}
+        if found < required:
+            self._migrate()
+        ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
+        ready.sort(key=lambda item: item.order.scheduler)
+        for item in ready:
+            self._record(self._switch(item))
+        for item in ready:
+            self._record(self._replace_workers(item))
+            ended(item.host.name)
+        self._report_remaining()
+        return [self._outcomes[host.name] for host in hosts]
 
-    def _has_scheduler(self, host: HostAddress) -> bool:
-        return host.name in self._prepared and self._prepared[host.name].order.scheduler
+    def _record(self, outcome: HostOutcome) -> None:
+        self._outcomes[outcome.host] = outcome
+        if outcome.error and not self._failed:
+            self._failed = outcome.host
+
+    def _migrate(self) -> None:
+        """Migrate, unless a host could not be prepared: that can be repaired before the step without return."""
+        for outcome in list(self._outcomes.values()):
+            self._record(outcome)
+        if self._failed:
+            self._report(_DATABASE, f"not migrated: repair {self._failed}, or name the other hosts")
+        else:
+            self._report(_DATABASE, "migrating")
+            self._report(_DATABASE, f"migrated: {', '.join(self._control.store.migrate())}")
+
+    def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
+        """Replace the workers of other releases, unless a host has failed."""
+        host, outcome = prepared.host, self._outcomes[prepared.host.name]
+        if self._failed:
+            if outcome.done != "upgraded":
+                return outcome
+            return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
+        try:
+            with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
+                python = f"{prepared.found.path}/{prepared.release}/bin/python"
+                words = [python, "-P", "-c", _OTHER_WORKERS, prepared.release]
+                pids = plans.answer(shell.run(words), list[int])
+            count = replace_workers(self._control, outcome.agent, self._reporter(host), pids=pids)
+        except FlowError as error:
+            failure = host_install.failure(host, error, self._report)
+            return replace(outcome, done=failure.done, message=failure.message, error=error)
+        if not count:
+            return outcome
+        return replace(outcome, done="upgraded", message=f"{plural(count, 'worker')} replaced")
+
+    def _report_remaining(self) -> None:
+        if any(outcome.error for outcome in self._outcomes.values()):
+            self._report(
+                _CLUSTER, "the upgrade is not complete: repair, then run this command again"
+            )
+            return
+        agents = self._control.store.fleet.agents()
+        others = [a.name for a in agents if a.version != __version__ and a.status not in GONE]
+        if others:
+            self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
 
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
         with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
@@ -93,11 +160,11 @@ class Upgrade:
     def _reporter(self, host: HostAddress) -> Report:
         return lambda line: self._report(host.name, line)
 
-    def _switch(self, prepared: PreparedHost, failed: str) -> HostOutcome:
+    def _switch(self, prepared: PreparedHost) -> HostOutcome:
         """Let a host run the new version, unless an earlier host failed."""
         host, found = prepared.host, prepared.found
-        if failed:
-            message = f"not upgraded, because {failed} failed"
+        if self._failed:
+            message = f"not upgraded, because {self._failed} failed"
             return HostOutcome(host.name, "skipped", release=found.release, message=message)
         before = served_deployments(self._control, found.hostname)
         try:

@@ -126,6 +126,22 @@ def test_a_restart_on_request_builds_again() -> None:
     ]
 
 
+def test_a_superseded_worker_serves_until_the_build_has_ended_and_is_replaced_once() -> None:
+    play = Playbook()
+    play.runs(make_assignment())
+    worker = play.machine.deployments[Key("shop", PARSE)].worker
+    assert worker is not None
+    request = replace(make_assignment(), superseded=worker.pid)
+    assert play.lists(request) == [f"build {PARSE} v1.0", f"report {PARSE} updating"]
+    assert play.breaks(PARSE) == [f"report {PARSE} error"]
+    assert play.lives(1) == [f"build {PARSE} v1.0"]
+    assert f"drain {PARSE}" in play.builds(PARSE)
+    assert f"start {WORKER} v1.0" in play.exits(PARSE, 0)
+    play.spawns(PARSE)
+    assert play.lists(request) == []
+    assert play.machine.restarts == 0
+
+
 def test_a_failed_build_leaves_the_old_worker_alone() -> None:
     play = Playbook()
     play.runs(make_assignment())
