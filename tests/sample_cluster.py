@@ -15,7 +15,7 @@ from flowctl.model.cluster.charts import Traffic, bucket_of
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.placement import Create
-from flowctl.model.cluster.reports import Confirmation, Sample, WorkerBeat
+from flowctl.model.cluster.reports import Confirmation, Sample, SchedulerBeat, WorkerBeat
 from flowctl.model.networks.flow import (
     Argument,
     NetworkSpec,
@@ -135,6 +135,9 @@ def _hosts(control: Control) -> None:
     control.clock.pass_by(-15)
     stores.beat(control.store, "h3", status=AgentStatus.SUSPECT, sentence="idle")
     control.clock.pass_by(15)
+    for name, host in (("s1", "h1"), ("s2", "h2")):
+        beat = SchedulerBeat(holder=name, name=name, hostname=host, pid=900, release="0.6.0")
+        control.store.schedulers.beat(beat, 10**9)
     control.store.scheduling.acquire("s1", 15.0)
 
 

@@ -54,7 +54,7 @@ def _processor(control: Control, name: str) -> Sheet:
     (found,) = with_totals([found], processors.with_copies(control, found))
     own = sockets.list_sockets(control, found.network, found.name)
     claims = fleet.deployments(control, found.network, found.name)
-    servers = fleet.workers(control, found.network, found.name)
+    servers = fleet.with_releases(control, fleet.workers(control, found.network, found.name))
     which = events.EventQuery(kind="processor", object=found.name, network=found.network)
     recorded = events.newest(control, which, limit=10)
     tables = (

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from flowctl.errors import NotFound
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.cluster import fleet as fleet_views
@@ -34,6 +33,7 @@ def _agent(control: Control, name: str) -> Sheet:
 
     found, now = fleet.agent(control, name), control.clock.now()
     claims, own = fleet.agent_assignments(control, name)
+    own = fleet.with_releases(control, own)
     unreserved = reserved.unreserved_offers(control, [found])
     sheet = fleet_views.agent_sheet(found, claims, own, now, unreserved)
     has_scheduler = fleet.leader(control) is not None
@@ -41,15 +41,13 @@ def _agent(control: Control, name: str) -> Sheet:
 
 
 def _schedulers(control: Control, _which: Selection) -> Table:
-    return fleet_views.schedulers(fleet.last_lease(control), control.clock.now())
+    return fleet_views.schedulers(fleet.schedulers(control), control.clock.now())
 
 
 def _scheduler(control: Control, name: str) -> Sheet:
-    lease = fleet.last_lease(control)
-    if lease is None or lease.holder != name:
-        raise NotFound("scheduler", name, near=lease.holder if lease else "")
+    found = fleet.scheduler(control, name)
     now = control.clock.now()
-    return flow_views.row_sheet("scheduler", name, fleet_views.SCHEDULERS, lease, now)
+    return flow_views.row_sheet("scheduler", found.holder, fleet_views.SCHEDULERS, found, now)
 
 
 def _deployments(control: Control, which: Selection) -> Table:
@@ -59,18 +57,19 @@ def _deployments(control: Control, which: Selection) -> Table:
 
 def _deployment(control: Control, name: str) -> Sheet:
     found = fleet.deployment(control, name)
-    own = fleet.workers(control, found.network, found.processor)
+    own = fleet.with_releases(control, fleet.workers(control, found.network, found.processor))
     mine = [worker for worker in own if worker.deployment == found.name]
     return fleet_views.deployment_sheet(found, mine, control.clock.now())
 
 
 def _workers(control: Control, which: Selection) -> Table:
     found = fleet.workers(control, which.network, which.processor, which.agent)
-    return fleet_views.workers(found, control.clock.now())
+    return fleet_views.workers(fleet.with_releases(control, found), control.clock.now())
 
 
 def _worker(control: Control, name: str) -> Sheet:
-    return fleet_views.worker_sheet(fleet.worker(control, name), control.clock.now())
+    (found,) = fleet.with_releases(control, [fleet.worker(control, name)])
+    return fleet_views.worker_sheet(found, control.clock.now())
 
 
 PAGES = {

@@ -208,7 +208,9 @@ def entry_of(
     )
 
 
-_SHARED = frozenset({"user", "token", "secret-key", "agent", "host", "alerts", "library"})
+_SHARED = frozenset(
+    {"user", "token", "secret-key", "agent", "host", "scheduler", "alerts", "library"}
+)
 """Kinds of objects that belong to no network: entries about them are hidden from users who are limited to one."""
 _KINDS = {"requested": "processor", "gate": "processor", "serving": "agent", "code": "task"}
 

@@ -105,8 +105,19 @@ def _agent(control: Control, name: str, *, purge: bool, force: bool) -> Deletion
     def carry_out() -> Iterator[str]:
         fleet.remove_agent(control, name, force=force)
         yield f"agent {name} deleted"
+        yield from fleet.describe_listed_host(control, name)
 
     return Deletion(f"agent {name}", carry_out)
+
+
+def _scheduler(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
+    found = fleet.scheduler(control, name)
+
+    def carry_out() -> Iterator[str]:
+        fleet.remove_scheduler(control, name)
+        yield f"scheduler {found.name} deleted"
+
+    return Deletion(f"scheduler {found.name}", carry_out)
 
 
 def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
@@ -127,5 +138,6 @@ _PREPARE: dict[str, Callable[..., Deletion]] = {
     "plug": partial(_part, "plug", plugs.find, network_edits.without_plug),
     "deployment": partial(_part, "deployment", _find_pinned, network_edits.without_deployment),
     "agent": _agent,
+    "scheduler": _scheduler,
     "call": _call,
 }

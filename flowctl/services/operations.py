@@ -201,7 +201,7 @@ OPERATIONS = (
         Operation(("delete",), frozenset({kind}), _delete(kind), danger, f"delete {kind}", prompts=True)
         for kind, danger in (
             ("network", Danger.SEVERE), ("processor", Danger.SEVERE), ("socket", Danger.SEVERE),
-            ("plug", Danger.MODERATE), ("deployment", Danger.MODERATE),
+            ("plug", Danger.MODERATE), ("deployment", Danger.MODERATE), ("scheduler", Danger.MODERATE),
         )
     ),
     Operation(("forget", "delete"), _AGENT, _delete("agent"), Danger.SEVERE, "agent rm", prompts=True),

@@ -53,3 +53,14 @@ def test_a_host_is_replaced_by_one_of_its_name(store: Store) -> None:
     assert store.hosts.hosts() == [second, other]
     store.hosts.remove("h1:2222")
     assert store.hosts.hosts() == [other]
+
+
+def test_a_scheduler_with_a_new_name_replaces_one_that_has_ended(store: Store) -> None:
+    for holder in ("a#1", "b#1", "c#1"):
+        beat(store, holder)
+    for holder in ("a#1", "b#1", "c#1"):
+        store.schedulers.stop(holder)
+    beat(store, "c#2")
+    assert roles(store) == [("c#2", "standby"), ("a#1", "stopped"), ("b#1", "stopped")]
+    beat(store, "d#1")
+    assert [role for _, role in roles(store)] == ["standby", "standby", "stopped"]

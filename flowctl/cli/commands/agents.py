@@ -66,6 +66,8 @@ def rm(
         def one(name: str) -> None:
             fleet.remove_agent(control, name, force=force)
             show_done(session.flags, "agent", name, f"agent {name} removed", {"done": "deleted"})
+            for line in fleet.describe_listed_host(control, name):
+                print_message(session.flags, line)
 
         for_each(names, one)
 

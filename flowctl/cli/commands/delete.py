@@ -59,7 +59,7 @@ def delete(
         ),
     ] = "",
 ) -> None:
-    """Delete networks, processors, sockets, plugs, deployments, agents or recorded calls."""
+    """Delete networks, processors, sockets, plugs, deployments, agents, schedulers or recorded calls."""
     session = session_of(ctx)
     targets = address(what)
     with session.control() as control:

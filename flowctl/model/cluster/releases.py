@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+FIRST_REPORTING = "0.6.0"
+"""The first release whose workers and schedulers report it."""
 UNREPORTED = "<=0.5.0"
 """The release of a worker or scheduler that reports none."""
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.model.cluster.extensions import HostExtension
-from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
+from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
 from flowctl.model.networks.reservations import Offer
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, short, to_document
 from flowctl.render.networks.flow_tables import properties
@@ -63,9 +63,9 @@ AGENTS = (
     Field("load", lambda agent: agent.resources.load, _decimal, right=True),
     Field("free_memory_percent", _free, _percent, right=True, title="FREE MEM"),
     Field("heartbeat_at", show=age, title="HEARTBEAT"),
+    Field("version"),
     *attributes("labels node", wide=True),
     *attributes("pid port", right=True, wide=True),
-    Field("version", wide=True),
     Field("sentence", show=short(60), title="ACTIVITY"),
 )
 
@@ -100,18 +100,16 @@ def _agent_fields(unreserved: Mapping[str, Offer] | None) -> tuple[Field, ...]:
 
 
 SCHEDULERS = (
-    Field("name", lambda lease: lease.holder),
-    Field("role", lambda _lease: "leader"),
+    Field("name", lambda scheduler: scheduler.holder),
+    Field("role"),
     Field("term", right=True),
     Field("expires_at", show=age, title="LEASE ENDS"),
+    Field("hostname", title="HOST"),
+    Field("release", title="VERSION"),
+    Field("heartbeat_at", show=age, title="HEARTBEAT"),
+    Field("pid", lambda scheduler: scheduler.pid or None, right=True, wide=True),
 )
-
-
-def schedulers(lease: Lease | None, now: datetime) -> Table:
-    """Return the table with the leading scheduler."""
-    held = [lease] if lease else []
-    return build("schedulers", SCHEDULERS, held, now, name=lambda lease: str(lease.holder))
-
+schedulers = partial(build, "schedulers", SCHEDULERS, name=lambda scheduler: str(scheduler.holder))
 
 DEPLOYMENTS = (
     *attributes("name network processor agent"),
@@ -132,6 +130,7 @@ WORKERS = (
     Field("restarts", right=True),
     Field("pid", wide=True, right=True),
     Field("commit", lambda worker: worker.short_commit, wide=True),
+    Field("release", wide=True, title="VERSION"),
     Field("network", wide=True),
     Field("heartbeat_at", show=age, title="HEARTBEAT"),
     Field("reason", show=short(60)),

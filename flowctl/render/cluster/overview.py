@@ -26,6 +26,8 @@ _LONGEST = 300
 _VIEWS = {
     "broker": "queues",
     "scheduler": "schedulers",
+    "standby": "schedulers",
+    "versions": "workers",
     "agents": "hosts",
     "transactions": "events",
 }

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Scheduler, Worker
+from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
 from flowctl.process.systemd import START_AGENT
@@ -212,6 +213,53 @@ def agent_assignments(control: Control, agent: str) -> tuple[list[Deployment], l
 def schedulers(control: Control) -> list[Scheduler]:
     """Return the leader, the standbys, and the schedulers that have ended without a successor."""
     return control.store.schedulers.schedulers()
+
+
+def scheduler(control: Control, name: str) -> Scheduler:
+    """Return the scheduler with this name, with or without its suffix.
+
+    Raises:
+        NotFound: there is none.
+    """
+    known = schedulers(control)
+    for item in known:
+        if name in (item.holder, item.name):
+            return item
+    raise NotFound("scheduler", name, near=nearest(name, [item.name for item in known]))
+
+
+def remove_scheduler(control: Control, name: str) -> None:
+    """Forget a scheduler that has ended, so that it is no longer reported as missing.
+
+    Raises:
+        NotFound: there is none.
+        Refused: it runs.
+    """
+    control.may_write(Right.OPERATE)
+    found = scheduler(control, name)
+    if found.is_running:
+        raise Refused(f"scheduler {found.name} runs", remedy=f"stop schedulerd on {found.host}")
+
+    def remove() -> None:
+        control.store.schedulers.forget(found.name)
+        command = f"flowctl delete scheduler {found.name}"
+        change_log.note(control, "remove", command, (f"scheduler/{found.name}",), "forgotten")
+
+    control.store.journal.run_locked(remove)
+
+
+def hosts(control: Control) -> list[Host]:
+    """Return the hosts that `flowctl host` manages."""
+    return control.store.hosts.hosts()
+
+
+def describe_listed_host(control: Control, agent: str) -> list[str]:
+    """Return how to remove the host of an agent that was removed, if `flowctl host` manages it."""
+    return [
+        f"its host is still in @all; to remove it: flowctl host remove {host.name} --force"
+        for host in hosts(control)
+        if host.agent_name == agent
+    ]
 
 
 def last_lease(control: Control) -> Lease | None:

@@ -99,6 +99,8 @@ def installing(control: Control, host: HostAddress) -> Iterator[None]:
             note(control, [replace(host, failure=error.message.partition("\n")[0])])
         raise
     note(control, [replace(host, failure="")])
+    if SCHEDULER not in host.roles and has_list(control):
+        control.store.schedulers.forget_host(host.agent_name)  # it is not missing
 
 
 def note_upgraded(control: Control, host: HostAddress, agent: str, *, scheduler: bool) -> None:

@@ -14,11 +14,13 @@ from typing import NamedTuple
 
 import flowctl
 from flowctl.config.settings import redact
-from flowctl.errors import BrokerUnavailable, FlowError, Unavailable
+from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import Lease, SchedulerRole
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning import findings
+from flowctl.planning.daemon_findings import RELEASES
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services.access import accounts, shared_broker
 from flowctl.services.cluster import connections, fleet, obstacles
@@ -28,6 +30,7 @@ from flowctl.services.maintenance import certificates, missing_credentials
 from flowctl.services.maintenance.supported_releases import find_release
 from flowctl.services.monitoring import checks
 from flowctl.services.queues import broker_policies, queues
+from flowctl.text.formatting import first_of
 
 _LOW_DISK = 1024**3
 MOST_TRIED = 10
@@ -80,7 +83,7 @@ def _cluster(control: Control, *, with_broker: bool) -> Iterator[Finding]:
     running = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
     leader = seen.leader
     passed = {
-        "scheduler": f"{leader.holder} is the leader, term {leader.term}" if leader else "",
+        "scheduler": _describe_schedulers(control, leader) if leader else "",
         "agents": f"{running} of {len(seen.agents)} running",
         "clock": f"{control.clock.now():%Y-%m-%d %H:%M:%S} UTC",
     }
@@ -88,6 +91,15 @@ def _cluster(control: Control, *, with_broker: bool) -> Iterator[Finding]:
         if not any(finding.check == name for finding in found):
             yield Finding(name, Severity.OK, text)
     yield from found
+
+
+def _describe_schedulers(control: Control, leader: Lease) -> str:
+    text = f"{leader.holder} is the leader, term {leader.term}"
+    with suppress(Denied):
+        found = fleet.schedulers(control)
+        if standbys := [item.holder for item in found if item.role is SchedulerRole.STANDBY]:
+            text += f"; standby: {', '.join(standbys)}"
+    return text
 
 
 def _python(_control: Control) -> Iterator[Finding]:
@@ -284,11 +296,22 @@ def _containers(control: Control) -> Iterator[Finding]:
 
 
 def _versions(control: Control) -> Iterator[Finding]:
-    others = {agent.version for agent in fleet.agents(control)} - {flowctl.__version__, ""}
-    if others:
-        text = f"agents run {', '.join(sorted(others))}, this is {flowctl.__version__}"
-        remedy = "upgrade the older ones: flowctl host upgrade HOST"
-        yield Finding("versions", Severity.NOTICE, text, remedy)
+    """Name the daemons of other releases; the checks of the cluster compare workers with their agents."""
+    daemons = {
+        "agents": {agent.name: agent.version for agent in fleet.agents(control)},
+        "schedulers": {
+            item.name: item.release for item in fleet.schedulers(control) if item.is_running
+        },
+    }
+    for kind, releases in daemons.items():
+        others = {name for name in releases if releases[name] not in (flowctl.__version__, "")}
+        if others:
+            versions = ", ".join(sorted({releases[name] for name in others}))
+            text = (
+                f"{kind} run {versions}, this is {flowctl.__version__}: {first_of(sorted(others))}"
+            )
+            remedy = "upgrade the older ones: flowctl host upgrade HOST"
+            yield Finding(RELEASES, Severity.NOTICE, text, remedy)
 
 
 _CHECKS = (

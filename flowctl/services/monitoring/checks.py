@@ -23,7 +23,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, rollout_reports, stalls
+from flowctl.planning import daemon_findings, findings, rollout_reports, stalls
 from flowctl.planning.alert_rules import CHECKED_RULES, NO_PROGRESS
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
@@ -116,6 +116,14 @@ def _daemons(seen: Observation) -> Iterator[Finding]:
     now, has_scheduler = seen.control.clock.now(), seen.leader is not None
     for agent in seen.agents:
         yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
+
+
+def _hosts(seen: Observation) -> Iterator[Finding]:
+    hosts = fleet.hosts(seen.control)
+    yield from daemon_findings.missing_standbys(fleet.schedulers(seen.control), hosts, seen.agents)
+    yield from daemon_findings.incomplete_hosts(hosts)
+    workers = fleet.with_releases(seen.control, seen.workers)
+    yield from daemon_findings.outdated_workers(workers, seen.agents, hosts)
 
 
 def _extensions(seen: Observation) -> Iterator[Finding]:
@@ -271,6 +279,7 @@ def _alerts(seen: Observation) -> Iterator[Finding]:
 CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _network,
     _daemons,
+    _hosts,
     _extensions,
     _processors,
     _progress,

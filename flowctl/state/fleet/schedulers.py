@@ -26,11 +26,23 @@ class Schedulers(Repository):
         now = server_time(self.database)
         times = {"heartbeat_at": now, "expires_at": now + timedelta(seconds=seconds)}
         if not update(self.database, SchedulerRow, [SchedulerRow.holder == beat.holder], **times):
+            self._succeed(beat.name, now)
             insert(self.database, SchedulerRow, [structs.asdict(beat) | times])
         is_ended = SchedulerRow.expires_at <= now
         is_obsolete = (SchedulerRow.name == beat.name) | (SchedulerRow.expires_at < now - KEPT)
         is_other = SchedulerRow.holder != beat.holder
         delete(self.database, SchedulerRow, is_other, is_ended, is_obsolete)
+
+    def _succeed(self, name: str, now: datetime) -> None:
+        """Let a scheduler with a new name replace one that has ended: containers get new names."""
+        if select(self.database, [SchedulerRow.holder], SchedulerRow.name == name):
+            return
+        is_ended = SchedulerRow.expires_at <= now
+        order = [SchedulerRow.expires_at]
+        for (holder,) in select(
+            self.database, [SchedulerRow.holder], is_ended, order=order, limit=1
+        ):
+            delete(self.database, SchedulerRow, SchedulerRow.holder == holder)
 
     @telemetry_writing
     def stop(self, holder: str) -> None:

@@ -36,7 +36,7 @@ LISTED = (
     _listing("task", "Tasks: the functions that sockets call"),
     _listing(
         "scheduler",
-        "Schedulers; one of them is the leader",
+        "Schedulers: the leader and its standbys",
         "no schedulers; `flowctl up -d` starts one",
     ),
 )
