@@ -16,6 +16,8 @@ ENV PATH=/opt/flowctl/bin:$PATH FLOWCTL_HOME=/var/lib/flowctl
 # As a number, so that Kubernetes can tell that it is not root.
 USER 1000
 WORKDIR /var/lib/flowctl
+# A volume for the keys of secrets gets the owner of this folder.
+RUN mkdir -m 700 keys
 # `flowctl serve` uses this port by default, agentd and schedulerd with `--port 8080`.
 HEALTHCHECK --start-period=20s CMD ["python", "-c", \
     "import urllib.request; urllib.request.urlopen('http://127.0.0.1:8080/health', timeout=5)"]

@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,13 +25,18 @@ network: shop
 processors:
   price:
     concurrency: 2
+    env: {RATE: {secret: rate}}
     source:
       code: |
-        import os
+        import os, time
         def total(count):
-            return [4 * count, os.getuid()]
+            return [int(os.environ["RATE"]) * count // 1000, os.getuid()]
+        def slow(seconds):
+            time.sleep(seconds)
+            return time.time()
     sockets:
       total: total
+      slow: slow
 """
 
 
@@ -54,10 +60,20 @@ class Composition:
         """Run podman-compose."""
         done = subprocess.run(
             [str(Path(sys.executable).with_name("podman-compose")), *words],
-            cwd=ROOT, env=self._environ, input=stdin, text=True, capture_output=True, timeout=2 * TIMEOUT, check=False,
+            cwd=ROOT, env=self._environ, input=stdin, text=True, capture_output=True, timeout=5 * TIMEOUT, check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"podman-compose {words}: {done.stdout}{done.stderr}"
         return done.stdout
+
+    def await_servers(self) -> None:
+        """Wait until the agents, the scheduler and RabbitMQ run."""
+        running = {"agent1": ("running", 2), "agent2": ("running", 2)}
+        until(lambda: self.agents() == running, "agents run")
+        for check in ("broker", "scheduler"):
+            passed = re.compile(rf"^{check} +ok", re.MULTILINE)
+            until(
+                lambda found=passed: found.search(self.flowctl("doctor").out), f"the {check} runs"
+            )
 
     def agents(self) -> dict[str, tuple[str, int]]:
         """Return the status and the slots of each agent."""
@@ -69,37 +85,25 @@ class Composition:
         )
 
 
-@pytest.fixture(scope="module")
-def image(engine: Podman) -> str:
-    """The image of the Containerfile."""
-    engine.run(
-        "build", "--quiet", "--layers=false", "--format", "docker", "--network", "host",
-        "--build-arg", f"BASE={standins.python(engine)}", "--tag", "localhost/flowctl", str(ROOT),
-        timeout=3 * TIMEOUT,
-    )  # fmt: skip
-    return "localhost/flowctl"
-
-
 @pytest.fixture
-def composition(engine: Podman, image: str, tmp_path: Path) -> Iterator[Composition]:
-    """A running cluster."""
+def composition(engine: Podman, tmp_path: Path) -> Iterator[Composition]:
+    """A cluster that is removed afterwards."""
     made = Composition(engine, tmp_path)
     try:
-        made("up", "--detach")
         yield made
     finally:
         made("down", "--volumes")
         assert engine.run("ps", "--all", "--quiet") == ""
 
 
-def test_a_cluster_in_containers(composition: Composition, tmp_path: Path) -> None:
+def test_a_cluster_in_containers(composition: Composition) -> None:
     engine, flowctl = composition.engine, composition.flowctl
-    until(
-        lambda: composition.agents() == {"agent1": ("running", 2), "agent2": ("running", 2)},
-        "agents run",
-    )
-    until(lambda: re.search(r"^broker +ok", flowctl("doctor").out, re.MULTILINE), "RabbitMQ runs")
-    composition("exec", "-T", "scheduler", "flowctl", "apply", "-", "--wait", "-y", stdin=RECIPE)
+    build = ("--podman-build-args=--layers=false --network host", "up", "--detach")
+    output = composition(*build, "--build-arg", f"BASE={standins.python(engine)}")
+    assert output.count("COMMIT localhost/flowctl") == 1
+    composition.await_servers()
+    composition("exec", "-T", "scheduler", "flowctl", "apply", "-", "-y", stdin=RECIPE)
+    flowctl.ok("secret", "set", "shop/rate", stdin="4000")
     assert json.loads(flowctl.ok("call", "price.total", "3").out) == [12, 1000]
     for service in ("scheduler", "agent1", "agent2"):
         engine.run("healthcheck", "run", f"flowctl_{service}_1")
@@ -108,3 +112,25 @@ def test_a_cluster_in_containers(composition: Composition, tmp_path: Path) -> No
     assert engine.run("inspect", "--format", "{{.State.ExitCode}}", "flowctl_agent1_1") == "0"
     assert json.loads(flowctl.ok("call", "price.total", "4").out) == [16, 1000]
     assert composition.agents() == {"agent1": ("stopped", 2), "agent2": ("running", 2)}
+    check_restart(composition)
+
+
+def check_restart(composition: Composition) -> None:
+    """Check that a running call ends before the servers do, and that the key of the secrets lasts."""
+    flowctl = composition.flowctl
+    call = flowctl.ok("send", "price.slow", "8").out.strip()
+    until(
+        lambda: flowctl.ok("show", "call", call, "--jq", ".status").out.strip() == "running",
+        "it runs",
+    )
+    composition("down")
+    stopped_at = time.time()
+    composition("up", "--detach")
+    composition.await_servers()
+    assert json.loads(flowctl.ok("result", call).out) < stopped_at
+    assert json.loads(flowctl.ok("call", "price.total", "5").out) == [20, 1000]
+
+
+def test_compose_has_the_health_check_of_the_image() -> None:
+    (check,) = re.findall(r'"import urllib.*"', (ROOT / "Containerfile").read_text())
+    assert check in (ROOT / "compose.yaml").read_text()

@@ -17,6 +17,7 @@ from tests.servers.podman import PROGRAMS, Podman
 _EXTRAS = ("api", "postgres", "s3", "uv")
 """Those of the Containerfile."""
 _CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+_ENTRYPOINT = "/usr/bin/docker-entrypoint.sh"
 _POSTGRES = """\
 #!/bin/sh
 set -e
@@ -81,7 +82,7 @@ def python(engine: Podman) -> str:
     """
     return engine.make(
         "localhost/python-venv",
-        (*PROGRAMS, "python3", "python3-venv", "passwd"),
+        (*PROGRAMS, "python3", "python3-venv", "passwd", "util-linux"),
         {_CERTIFICATES: Path(_CERTIFICATES).read_text()},
         settings=[f"ENV {name}={_CERTIFICATES}" for name in ("PIP_CERT", "SSL_CERT_FILE")],
         copies=dict(_installed_files("/opt/flowctl")),
@@ -95,9 +96,9 @@ def postgres_server(engine: Podman) -> str:
     return engine.make(
         "localhost/postgres",
         (*PROGRAMS, f"postgresql-{folder.parent.name}", "util-linux"),
-        {"/start": _POSTGRES},
+        {_ENTRYPOINT: _POSTGRES},
         without=("libllvm14", "locales", "postgresql-client-15", "postgresql-common", "ssl-cert"),
-        settings=[f"ENV PATH={folder}:/usr/sbin:/usr/bin:/sbin:/bin", 'CMD ["/start"]'],
+        settings=[f"ENV PATH={folder}:/usr/sbin:/usr/bin:/sbin:/bin", "STOPSIGNAL SIGINT"],
     )
 
 
@@ -105,8 +106,7 @@ def rabbitmq_server(engine: Podman) -> str:
     """Make an image like `rabbitmq`."""
     return engine.make(
         "localhost/rabbitmq",
-        (*PROGRAMS, "rabbitmq-server"),
-        {"/start": _RABBITMQ, "/etc/rabbitmq/rabbitmq.conf": _RABBITMQ_SETTINGS},
+        (*PROGRAMS, "rabbitmq-server", "util-linux"),
+        {_ENTRYPOINT: _RABBITMQ, "/etc/rabbitmq/rabbitmq.conf": _RABBITMQ_SETTINGS},
         without=("openssl", "procps", "python3", "socat"),
-        settings=['CMD ["/start"]'],
     )
