@@ -15,7 +15,7 @@ from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import RIGHTS, Right, Role
-from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.cluster.reports import SchedulerBeat, WorkerBeat
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import DEAD
@@ -118,6 +118,12 @@ def drain(shop: Shop) -> None:
     fleet.request_agent(shop.owner, shop.agent, Desired.PAUSED)
 
 
+def lose_scheduler(shop: Shop) -> None:
+    name = f"{shop.name}-scheduler"
+    beat = SchedulerBeat(holder=name, name=name, hostname="host", pid=7, release="0.6.0")
+    shop.owner.store.schedulers.beat(beat, -1)
+
+
 def purge(shop: Shop) -> None:
     queues.purge(shop.owner, shop.queue)
 
@@ -152,6 +158,12 @@ USES: dict[str, dict[str, Any]] = {
     "resume agent": {"right": OPERATE, "prepare": drain, "is_locked": False},
     "stop agent": {"right": OPERATE, "is_locked": False},
     "forget agent": {"right": OPERATE, "is_locked": False},
+    "delete scheduler": {
+        "right": OPERATE,
+        "address": "{0.name}-scheduler",
+        "prepare": lose_scheduler,
+        "is_locked": False,
+    },
     "kill worker": {"right": OPERATE},
     "restore version": {"right": DEVELOP},
     "cancel call": {"right": SEND, "address": "{0.running}"},

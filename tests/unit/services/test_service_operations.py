@@ -51,6 +51,7 @@ CASES = {
     "delete processor": ("shop/store", "", "undo"),
     "delete network": ("shop", "", "undo"),
     "agent rm": ("h4", "", ""),
+    "delete scheduler": ("s2", "", ""),
     "delete call": (ENDED, "", ""),
 }
 """The address and argument to try each command with, and the opposite operation or `undo`; empty if
@@ -65,6 +66,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
         control = home.control
         sample_cluster.fill(control)
         stores.beat(control.store, "h4", status=AgentStatus.LOST)
+        control.store.schedulers.stop("s2")
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
         control.store.traffic.recorder.begin([running])
         control.store.traffic.recorder.commit(
