@@ -42,6 +42,8 @@ POINTS = (
     "passwords.offered",  # hosts know the old and the new passwords, the servers the old ones
     "passwords.database",  # the database has its new password, the broker its old one
     "passwords.changed",  # both servers have the new passwords, hosts still try the old ones first
+    "servers.packages",  # the packages of the servers are installed, nothing is configured
+    "servers.started",  # both servers run, the host does not record them as complete
 )
 """All points; the tests cover each."""
 

@@ -294,6 +294,17 @@ def arguments(address: str) -> list[str]:
     return [*port, f"{user}{at}{found[1] or found[2]}"]
 
 
+def destination(address: str) -> tuple[str, bool]:
+    """Return the host name behind an alias, and whether `ssh` connects to its usual port directly."""
+    listing = subprocess.run(
+        ["ssh", "-G", *arguments(address)], stdin=subprocess.DEVNULL, capture_output=True,
+        text=True, check=False,
+    ).stdout  # fmt: skip
+    options = dict(line.split(" ", 1) for line in listing.splitlines() if " " in line)
+    has_proxy = "proxyjump" in options or "proxycommand" in options
+    return options.get("hostname", ""), options.get("port") == "22" and not has_proxy
+
+
 @contextmanager
 def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iterator[Shell]:
     """Connect to a host for a `with` block; `key` is a private key file to use instead of the others.
