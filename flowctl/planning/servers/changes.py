@@ -130,8 +130,11 @@ def _foreign_servers(facts: ServersFacts) -> Iterator[str]:
     for node in facts.nodes:
         if node not in own:
             yield f'it already has the RabbitMQ node "{node}"'
-    if facts.is_begun:
-        return
+    if not facts.is_begun:
+        yield from _obstacles_to_beginning(facts)
+
+
+def _obstacles_to_beginning(facts: ServersFacts) -> Iterator[str]:
     for package in facts.packages:
         yield f"it already has the package {package}"
     for port in _PORTS:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from urllib.parse import quote
 
 from msgspec import Struct
@@ -100,8 +101,10 @@ tcp_keepalives_count = 3
 """
 
 
-def rabbitmq_settings(password: str) -> str:
-    """Return the settings of RabbitMQ."""
+def rabbitmq_settings(password: str, addresses: Iterable[str]) -> str:
+    """Return the settings of RabbitMQ on a host with these addresses."""
+    # Unlike the other ports, that of the management API has no IPv6 by default.
+    everywhere = "::" if any(":" in address for address in addresses) else "0.0.0.0"
     return f"""{_HEADING}\
 listeners.tcp = none
 listeners.ssl.default = {AMQP_PORT}
@@ -110,6 +113,7 @@ ssl_options.keyfile = {RABBITMQ_PEM}
 ssl_options.verify = verify_none
 ssl_options.versions.1 = tlsv1.3
 ssl_options.versions.2 = tlsv1.2
+management.ssl.ip = {everywhere}
 management.ssl.port = {MANAGEMENT_PORT}
 management.ssl.certfile = {RABBITMQ_PEM}
 management.ssl.keyfile = {RABBITMQ_PEM}

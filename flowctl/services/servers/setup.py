@@ -103,7 +103,7 @@ def _set_up(shell: Shell, planned: ServersPlan, kept: _Secrets) -> None:
     settings = configuration.postgres_settings(planned.facts.memory)
     _run(shell, scripts.CREATE_POSTGRES, settings, configuration.POSTGRES_ACCESS)
     _put_certificate(shell, planned, kept)
-    settings = configuration.rabbitmq_settings(kept.broker_password)
+    settings = configuration.rabbitmq_settings(kept.broker_password, planned.facts.addresses)
     _run(shell, scripts.CONFIGURE_RABBITMQ, stdin=settings)
 
     shell.report("starting Postgres and RabbitMQ")
