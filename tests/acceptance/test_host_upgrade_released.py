@@ -129,7 +129,7 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             assert done.returncode == 0
             releases = outcomes(done, "release")
             assert not store.upgrades.has_older_processes()
-            assert {worker.release for worker in store.fleet.workers()} == {__version__}
+            assert set(store.worker_reports.releases().values()) == {__version__}
             until(lambda: "r7" in str(store.fleet.agent("h2")), "the extension runs")
             load.flows()
 
