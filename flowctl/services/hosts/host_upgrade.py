@@ -102,6 +102,7 @@ class Upgrade:
         else:
             self._report(_DATABASE, "migrating")
             self._report(_DATABASE, f"migrated: {', '.join(self._control.store.migrate())}")
+            addresses.known_addresses(self._control)  # shares the list of an earlier release
 
     def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
         """Replace the workers of other releases, unless a host has failed."""
