@@ -7,7 +7,7 @@ WORKDIR /src
 # .dockerignore names what this copies.
 COPY . .
 RUN VIRTUAL_ENV=/opt/flowctl /opt/flowctl/bin/uv pip install --no-cache --compile-bytecode \
-    --constraint .ci/versions.txt '.[api,postgres,s3,uv]'
+    --constraint flowctl/versions.txt '.[api,postgres,s3,uv]'
 
 FROM $BASE
 RUN useradd --uid 1000 --user-group --create-home --home-dir /var/lib/flowctl flowctl

@@ -20,12 +20,12 @@ help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:[^#]*## /\t/' | expand -t 14
 
 # With bytecode: the programs are then run outside of make, where Python may be unable to write it.
-$(VENV)/.installed: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
+$(VENV)/.installed: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init__.py
 	@bash .ci/venv $(VENV) '.[postgres,uv]' --compile-bytecode
 	@$(PY) -m compileall -q flowctl agentd schedulerd
 	@touch $@
 
-$(VENV)/.installed-dev: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
+$(VENV)/.installed-dev: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init__.py
 	@bash .ci/venv $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.installed
 
@@ -121,11 +121,11 @@ screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py tests/tui/test_tui_versions.py
 	$(PY) -m tests.screens
 
-versions:  ## Update the package versions in .ci; run the tests before you commit them
+versions:  ## Update the tested versions of packages; run the tests before you commit them
 	@VERSIONS=new bash .ci/venv $(VENV) '.[dev]'
-	@$(BIN)/uv pip freeze -q --python $(PY) --exclude-editable | grep -vE '^(pip|setuptools|uv)==' > .ci/versions.txt
+	@$(BIN)/uv pip freeze -q --python $(PY) --exclude-editable | grep -vE '^(pip|setuptools)==' > flowctl/versions.txt
 	@printf 'openapi-python-client\nschemathesis\n' | $(BIN)/uv pip compile -q --upgrade --no-header --no-annotate - -o .ci/api-tools.txt
-	@git --no-pager diff --stat -- .ci
+	@git --no-pager diff --stat -- .ci flowctl/versions.txt
 
 format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff format .

@@ -39,7 +39,7 @@ def wheels() -> Path:
     needed = list(project["dependencies"])
     for extra in _EXTRAS:
         needed += project["optional-dependencies"][extra]
-    versions = ROOT / ".ci/versions.txt"
+    versions = ROOT / "flowctl/versions.txt"
     locked = _locked_by_webshop()
 
     def download(folder: Path) -> None:
