@@ -42,6 +42,8 @@ POINTS = (
     "passwords.offered",  # hosts know the old and the new passwords, the servers the old ones
     "passwords.database",  # the database has its new password, the broker its old one
     "passwords.changed",  # both servers have the new passwords, hosts still try the old ones first
+    "hosts.servers",  # the servers are installed, this machine has no context for them
+    "hosts.activated",  # the daemons of a host have new URLs, its workers the old ones
 )
 """All points; the tests cover each."""
 

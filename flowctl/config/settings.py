@@ -1,7 +1,7 @@
 """Settings of a process: read once, immutable, with the origin of each value.
 
 Precedence: command line, environment, systemd credentials, project file, configuration file,
-default. The values of a context have the precedence of the place that selects it: `--context`
+the cluster that this host was installed for, default. The values of a context have the precedence of the place that selects it: `--context`
 overrides the environment, `flowctl context use` does not.
 `FLOWCTL_HOME` moves everything (configuration, state, broker, logs, run files) into one folder;
 without it, the XDG folders are used.
@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl.config import passwords, toml_source
+from flowctl.config import installed_cluster, passwords, toml_source
 from flowctl.config.addresses import broker_address, state_address
 from flowctl.config.contexts import (
     DEFAULT,
@@ -148,10 +148,14 @@ def load(
     overrides: Mapping[str, str] | None = None,
     *,
     given: str = LINE,
+    uses_host: bool = True,
 ) -> Settings:
     """Read the settings of this process; `given` names the overrides in error messages.
 
+    With `uses_host`, a flowctl that `host install` made uses the cluster of its host by default.
+
     Raises:
+        Denied: that cluster is not for this user.
         Misconfigured: a file cannot be read, or a value is invalid.
     """
     environ = {
@@ -162,6 +166,13 @@ def load(
     context, paths = sources.context, sources.paths
     values, origin = _gather(sources)
     check_required(values, environ)
+    if (
+        uses_host
+        and _names_no_cluster(sources, values)
+        and (order := installed_cluster.find_order())
+    ):
+        values |= installed_cluster.read_urls(order)
+        origin |= dict.fromkeys(SERVERS, str(order))
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
@@ -308,6 +319,12 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
             values[name] = _from_file(name, values[name], origin[name])
     origin["context"] = sources.chosen
     return values, origin
+
+
+def _names_no_cluster(sources: _Sources, values: Mapping[str, str]) -> bool:
+    has_folder = any(sources.environ.get(name) for name in ("FLOWCTL_HOME", "FLOWCTL_DATA"))
+    has_home = bool(sources.context and sources.context.home)
+    return not (has_folder or has_home or values["state"] or values["broker"])
 
 
 def _read_file(config: Path) -> Mapping[str, Any]:

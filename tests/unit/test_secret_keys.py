@@ -71,7 +71,7 @@ def test_a_repaired_key_file_is_read_again(tmp_path: Path) -> None:
 def test_a_host_keeps_its_keys_when_it_gets_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(host_daemons, "_by_systemd", lambda: False)
+    monkeypatch.setattr(host_daemons, "by_systemd", lambda: False)
     old, new = encryption.new_private_key(), encryption.new_private_key()
     there, sent = tmp_path / host_install.HOME / "data/secret.keys", tmp_path / "sent"
     assert not host_daemons._install_keys(sent, tmp_path)

@@ -33,8 +33,8 @@ Name = Annotated[
 def ls(ctx: typer.Context) -> None:
     """List the contexts; a star marks the current one."""
     session = session_of(ctx)
-    found = contexts.list_contexts(session.settings)
-    current = session.settings.context
+    found = contexts.list_contexts(session.own_settings)
+    current = session.own_settings.context
     rows = tuple(
         (
             "*" if context.name == current else "",
@@ -75,7 +75,7 @@ def show(
 ) -> None:
     """Show a context, or the current one and where it was selected."""
     session = session_of(ctx)
-    settings = session.settings
+    settings = session.own_settings
     found = contexts.find(settings, name or settings.context)
     document = contexts.document(found) | {"current": found.name == settings.context}
     chosen = {} if name else {"chosen": settings.origin["context"]}
@@ -92,9 +92,9 @@ def _word(value: object) -> str:
 def use(ctx: typer.Context, name: Name) -> None:
     """Set the default context; --context and FLOWCTL_CONTEXT override it."""
     session = session_of(ctx)
-    contexts.use(session.settings, name)
+    contexts.use(session.own_settings, name)
     show_done(session.flags, "context", name, f"switched to context {name}", {})
-    now = load()
+    now = load(uses_host=False)
     if now.context != name:
         print_message(session.flags, f"{now.origin['context']} still selects {now.context} here")
 
@@ -149,7 +149,7 @@ def add(
         production=production,
         theme=theme,
     )
-    contexts.add(session.settings, made, replace=replace)
+    contexts.add(session.own_settings, made, replace=replace)
     show_done(session.flags, "context", name, f"context {name}: {contexts.place(made)}", {})
     print_message(
         session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ..."
@@ -182,7 +182,7 @@ def import_(
         raise InvalidInput(f"--name needs a single context, but {len(found)} were given")
     for context in found:
         added = structs.replace(context, name=name or context.name)
-        contexts.add(session.settings, added, replace=replace)
+        contexts.add(session.own_settings, added, replace=replace)
         sentence = f"context {added.name}: {contexts.place(added)}"
         show_done(session.flags, "context", added.name, sentence, {})
         print_message(session.flags, f"to use it: flowctl context use {added.name}")
@@ -192,7 +192,7 @@ def import_(
 def rm(ctx: typer.Context, name: Name, _yes: NoPrompt = False) -> None:
     """Remove a context from the configuration file; its cluster is not changed."""
     session = session_of(ctx)
-    contexts.remove(session.settings, name)
+    contexts.remove(session.own_settings, name)
     sentence = f"context {name} removed; without a selection, {DEFAULT} is used"
     show_done(session.flags, "context", name, sentence, {"done": "deleted"})
 

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from flowctl import exit_codes
+from flowctl.cli.commands import host_install as install_command
 from flowctl.cli.commands import host_upgrade
 from flowctl.cli.commands.users import check_new
 from flowctl.cli.frame.completion import complete_host
@@ -17,32 +18,28 @@ from flowctl.cli.frame.host_commands import (
     Hosts,
     Key,
     Path,
-    deploy,
     find_targets,
     on_each,
     show_outcomes,
     start_progress,
 )
-from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
-from flowctl.model.synonyms import option
-from flowctl.planning.host_install import RequestedOptions, check_labels
 from flowctl.render.cluster.hosts import passwords
 from flowctl.services.access import contexts
-from flowctl.services.control import Control
 from flowctl.services.hosts import (
     dead_hosts,
     host_install,
     host_passwords,
     host_records,
+    host_removal,
 )
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
+from flowctl.services.hosts.host_install import HostOutcome, Report
 
 app = command_app(group=True)
 
@@ -54,58 +51,8 @@ AllHosts = Annotated[
         autocompletion=complete_host,
     ),
 ]
-Python = Annotated[
-    str, typer.Option("--python", help="Python interpreter on the host, 3.11 or newer.")
-]
 
-
-@app.command(
-    name="install",
-    epilog=(
-        "flowctl host install host1 host2\n"
-        "flowctl host install admin@host3:2222 --slots 8 --label zone=a"
-    ),
-)
-def install(
-    ctx: typer.Context,
-    hosts: Hosts,
-    slots: Annotated[
-        int | None,
-        typer.Option(
-            *option("slots"), min=0, help="Slots (executors) of the agent; 0: one per core."
-        ),
-    ] = None,
-    label: Annotated[
-        list[str] | None,
-        typer.Option("--label", metavar="KEY=VALUE", help="Label of the agent (repeatable)."),
-    ] = None,
-    scheduler: Annotated[
-        bool | None,
-        typer.Option("--scheduler/--no-scheduler", help="Run a scheduler on the host, too."),
-    ] = None,
-    key: Key = "",
-    path: Path = "",
-    python: Python = "",
-) -> None:
-    """Install flowctl on hosts and start an agent on each, or update an existing installation.
-
-    A host needs python3 and must accept your SSH key. Omitted options keep their current values.
-    """
-    labels = tuple(label) if label else None
-    check_labels(labels or ())
-    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        def one(host: HostAddress, report: Report) -> HostOutcome:
-            return host_install.install(control, host, requested, wheels, report)
-
-        return on_each(targets, one, progress)
-
-    deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
-
-
+app.command(name="install", epilog=install_command.EXAMPLES)(install_command.install)
 app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
 
 
@@ -244,7 +191,7 @@ def remove(
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
 
         def one(host: HostAddress, report: Report) -> HostOutcome:
-            uninstall = partial(host_install.remove, control, host, report, purge=purge)
+            uninstall = partial(host_removal.remove, control, host, report, purge=purge)
             return dead_hosts.remove_or_forget(control, host, uninstall, force=force)
 
         with start_progress(session, targets) as progress:

@@ -11,16 +11,25 @@ from flowctl.cli.frame.output import emit, json_line
 from flowctl.cli.frame.session import read_stdin
 from flowctl.clock import SystemClock
 from flowctl.planning import host_install
-from flowctl.services.hosts import host_daemons
+from flowctl.planning.host_install import HostConfig
+from flowctl.services.hosts import host_daemons, host_trial
 from flowctl.services.hosts.host_logins import PasswordRequest
 
 app = command_app(group=True)
 
 
 @app.command(name="settle")
-def activate() -> None:
+def activate(
+    api: Annotated[bool, typer.Option("--api", help="Add the HTTP API.")] = False,
+) -> None:
     """Start the daemons as configured in this installation."""
-    emit(json_line(host_daemons.activate(SystemClock())))
+    emit(json_line(host_daemons.activate(SystemClock(), adds_api=api)))
+
+
+@app.command(name="try")
+def try_order() -> None:
+    """Log in to the servers with the order that is on stdin."""
+    emit(json_line(host_trial.try_order(host_install.request(read_stdin(), HostConfig))))
 
 
 @app.command(name="look")

@@ -44,7 +44,7 @@ Path = Annotated[
     str,
     typer.Option(
         "--path",
-        help="Installation folder (default: /opt/flowctl for root, else ~/.local/lib/flowctl).",
+        help="Installation folder (default: /opt/flowctl for root and sudo, else ~/.local/lib/flowctl).",
     ),
 ]
 
@@ -61,35 +61,51 @@ def deploy(
     session = session_of(ctx)
     with session.control(allow_newer=True, allow_older=allow_older) as control:
         targets = find_targets(control, words, how)
-        host_install.check_shared(session.settings, targets)
-        control.may_write()
-        host_passwords.check_complete(session.settings)
-        if own := accounts.current(control):
-            raise Refused(
-                f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
-                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
-                "see Accounts of daemons in docs/guides/accounts.md",
-            )
-        wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
-        if not wheels.secret_keys:
-            print_message(
-                session.flags,
-                "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
-            )
+        check_cluster(control, targets)
+        wheels = WheelSet(secret_keys=secret_keys(session, control))
         with start_progress(session, targets) as progress:
             found = work(control, targets, wheels, progress)
         found = host_records.with_schedulers(control, found)
     show_outcomes(session, found)
 
 
+def check_cluster(control: Control, targets: list[HostAddress]) -> None:
+    """Check that this user may install hosts, and has URLs that they can use."""
+    host_install.check_shared(control.settings, targets)
+    control.may_write()
+    host_passwords.check_complete(control.settings)
+    if own := accounts.current(control):
+        raise Refused(
+            f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
+            remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
+            "see Accounts of daemons in docs/guides/accounts.md",
+        )
+
+
+def secret_keys(session: Session, control: Control) -> str:
+    """Return the keys for secrets that hosts get, and report if this machine has none."""
+    keys = secret_values.keys_for_hosts(control)
+    if not keys:
+        print_message(
+            session.flags,
+            "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
+        )
+    return keys
+
+
 def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
     """Return the hosts, by default all; options override their remembered addresses."""
     words = words or [host.address for host in addresses.known_addresses(control)]
+    found = addresses.resolve_addresses(control, host_groups.members(control, words))
+    return with_options(found, how)
+
+
+def with_options(hosts: list[HostAddress], how: dict[str, str]) -> list[HostAddress]:
+    """Return hosts with the options that the user has given."""
     given = {name: text for name, text in how.items() if text}
     if "key" in given:  # stored for commands run from other folders
         given["key"] = str(expand(given["key"]).absolute())
-    found = addresses.resolve_addresses(control, host_groups.members(control, words))
-    return [replace(address, **given) for address in found]
+    return [replace(address, **given) for address in hosts]
 
 
 def start_progress(session: Session, hosts: list[HostAddress]) -> HostProgress:

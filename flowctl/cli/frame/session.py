@@ -35,6 +35,12 @@ class Session:
         """The settings, overridden by the command line."""
         return load(overrides={"network": self.flags.network, "context": self.flags.context})
 
+    @cached_property
+    def own_settings(self) -> Settings:
+        """The same without the cluster of this host, which not every user may open."""
+        overrides = {"network": self.flags.network, "context": self.flags.context}
+        return load(overrides=overrides, uses_host=False)
+
     @contextmanager
     def control(
         self,

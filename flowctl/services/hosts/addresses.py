@@ -56,6 +56,11 @@ def resolve_addresses(control: Control, words: Sequence[str]) -> list[HostAddres
         InvalidInput: one is given twice, or looks like an SSH option.
     """
     on_record = [*known_addresses(control), *map(_address, _entries(control.settings))]
+    return resolve_among(words, on_record)
+
+
+def resolve_among(words: Sequence[str], on_record: Sequence[HostAddress]) -> list[HostAddress]:
+    """Return the addresses of hosts without a cluster; raises as `resolve_addresses` does."""
     found = [resolve(word, on_record) for word in words]
     names = [address.name for address in found]
     for address in found:
@@ -87,8 +92,8 @@ def note(control: Control, hosts: Sequence[HostAddress]) -> None:
 
 
 @contextmanager
-def installing(control: Control, host: HostAddress) -> Iterator[None]:
-    """Record a host when the block has installed it; a new one is listed as incomplete until then."""
+def installing(control: Control, host: HostAddress, *, is_last: bool = True) -> Iterator[None]:
+    """Record a host when its last step has succeeded; a new one is listed as incomplete until then."""
     complete = {known.name for known in known_addresses(control) if not known.failure}
     if host.name not in complete:
         note(control, [replace(host, failure=INTERRUPTED)])
@@ -98,7 +103,8 @@ def installing(control: Control, host: HostAddress) -> Iterator[None]:
         if host.name not in complete:
             note(control, [replace(host, failure=error.message.partition("\n")[0])])
         raise
-    note(control, [replace(host, failure="")])
+    if is_last:
+        note(control, [replace(host, failure="")])
 
 
 def note_upgraded(control: Control, host: HostAddress, agent: str, *, scheduler: bool) -> None:

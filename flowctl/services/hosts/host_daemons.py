@@ -22,12 +22,13 @@ from flowctl.clock import Clock
 from flowctl.config import passwords
 from flowctl.config.credentials import SECRET_KEYS, SERVERS, STORE
 from flowctl.config.settings import Settings, load
+from flowctl.config.url_files import files_in
 from flowctl.errors import Refused
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig
 from flowctl.process.workers import running_workers
 from flowctl.services import waiting
-from flowctl.services.hosts import host_logins, local_daemons, systemd_units
+from flowctl.services.hosts import host_launcher, host_logins, local_daemons, systemd_units
 from flowctl.services.hosts.host_logins import HostFiles, PasswordAnswer, PasswordRequest
 from flowctl.system.files import write_atomically
 from flowctl.system.processes import command_lines
@@ -35,6 +36,9 @@ from flowctl.system.processes import command_lines
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""
 _SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
+_OWN_FILES = (
+    host_install.CURRENT, host_install.ORDER, host_install.EARLIER_ORDER, host_install.CERTIFICATES,
+)  # fmt: skip
 
 
 class Resident(Struct, frozen=True, kw_only=True):
@@ -52,6 +56,8 @@ class Resident(Struct, frozen=True, kw_only=True):
     """Whether it has just been started."""
     scheduler_error: str = ""
     """The last words of the scheduler, if the host should run one and does not."""
+    command: str = ""
+    """The path by which users run flowctl there; only known after an activation."""
 
 
 class RemovableFiles(Struct, frozen=True, kw_only=True):
@@ -61,8 +67,10 @@ class RemovableFiles(Struct, frozen=True, kw_only=True):
     others: tuple[str, ...]
 
 
-def activate(clock: Clock) -> Resident:
+def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     """Activate this release, and run the daemons as configured in its order file.
+
+    The HTTP API stays once it is installed.
 
     Raises:
         Refused: they cannot be started.
@@ -81,17 +89,22 @@ def activate(clock: Clock) -> Resident:
     begun.touch()
     if before:
         _pass_on_passwords(before, order, _files(order, place).passwords)
+    if by_systemd():
+        host_launcher.share_order(release / host_install.ORDER)
     (release / host_install.ORDER).replace(place / host_install.ORDER)
     _point(place / host_install.CURRENT, release)
-    if _by_systemd():
-        is_restarted = _start_units(
-            order, changed=changed, scheduled=bool(before and before.scheduler)
-        )
+    command = host_launcher.add_link(place, is_service=by_systemd())
+    if by_systemd():
+        if before and before.scheduler and not order.scheduler:
+            systemd_units.uninstall(["schedulerd"])
+        programs = _services(order, place, adds_api=adds_api)
+        is_restarted = _start_units(order, programs, changed=changed)
     else:
         is_restarted = _start_processes(order, place, clock, changed=changed)
     begun.unlink()
     _prune(place, {release, earlier})
-    return msgspec.structs.replace(look(), is_restarted=is_restarted)
+    _prune_certificates(place, [order, before, read_order(place / host_install.EARLIER_ORDER)])
+    return msgspec.structs.replace(look(), is_restarted=is_restarted, command=command)
 
 
 def look() -> Resident:
@@ -102,7 +115,7 @@ def look() -> Resident:
     """
     release = Path(sys.prefix).resolve()
     order = _required_order(release.parent)
-    if _by_systemd():
+    if by_systemd():
         unit = next(
             unit
             for unit in systemd_units.status()
@@ -114,7 +127,7 @@ def look() -> Resident:
         agent = next((member for member in members if member.program == "agentd"), None)
         pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
         sentence = local_daemons.last_words(agent) if agent else "it has never been started"
-    keeper = "systemd" if _by_systemd() else "nobody"
+    keeper = "systemd" if by_systemd() else "nobody"
     name = socket.gethostname()
     return Resident(
         agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence,
@@ -123,7 +136,7 @@ def look() -> Resident:
 
 
 def _scheduler_error(order: HostConfig, place: Path) -> str:
-    if _by_systemd():
+    if by_systemd():
         name = systemd_units.unit_name("schedulerd")
         runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
         return "" if runs else systemd_units.last_words("schedulerd")
@@ -151,10 +164,10 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
     """Stop the daemons and all their workers, and return what can be removed."""
     place = Path(sys.prefix).resolve().parent
     order = _order(place)
-    ours = [place / host_install.CURRENT, place / host_install.ORDER]
-    if _by_systemd():
-        programs = systemd_units.PROGRAMS if order and order.scheduler else ("agentd",)
-        systemd_units.uninstall((*programs, systemd_units.PODMAN))
+    ours = host_launcher.find_link(place, is_service=by_systemd())
+    ours += [place / name for name in _OWN_FILES]
+    if by_systemd() and order:
+        systemd_units.uninstall((*_services(order, place), systemd_units.PODMAN))
         if not any(unit.installed for unit in systemd_units.status()):
             ours += [STORE / f"flowctl.{name}" for name in (*SERVERS, SECRET_KEYS)]
             ours += KEPT if purge else [_SERVICE_PASSWORDS]
@@ -174,7 +187,7 @@ def _install_keys(sent: Path, place: Path) -> bool:
     if not sent.exists():
         return False
     home = place / host_install.HOME / "data" / "secret.keys"
-    target = STORE / f"flowctl.{SECRET_KEYS}" if _by_systemd() else home
+    target = STORE / f"flowctl.{SECRET_KEYS}" if by_systemd() else home
     known = target.read_text().split() if target.exists() else []
     keys = dict.fromkeys([*known, *sent.read_text().split()])
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -184,7 +197,7 @@ def _install_keys(sent: Path, place: Path) -> bool:
 
 
 def _files(order: HostConfig, place: Path) -> HostFiles:
-    if _by_systemd():
+    if by_systemd():
         return HostFiles(place, _SERVICE_PASSWORDS, STORE)
     return HostFiles(place, _settings(order, place).paths.passwords, None)
 
@@ -205,30 +218,44 @@ def _required_order(place: Path) -> HostConfig:
     return order
 
 
-def _by_systemd() -> bool:
+def by_systemd() -> bool:
+    """Return whether the daemons of this user are services."""
     return os.geteuid() == 0 and systemd_units.present()
 
 
 def _order(place: Path) -> HostConfig | None:
+    return read_order(place / host_install.ORDER)
+
+
+def read_order(file: Path) -> HostConfig | None:
+    """Return the order in a file; None if it is missing or damaged."""
     try:
-        return decoding.decode((place / host_install.ORDER).read_bytes(), HostConfig)
+        return decoding.decode(file.read_bytes(), HostConfig)
     except (OSError, msgspec.MsgspecError):
         return None
 
 
-def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
+def _services(order: HostConfig, place: Path, *, adds_api: bool = False) -> list[str]:
+    """Return the daemons of this installation, also those that `service install` has added."""
+    ordered = {"agentd": True, "schedulerd": order.scheduler, "api": adds_api}
+    return [
+        program
+        for program, is_ordered in ordered.items()
+        if is_ordered or systemd_units.installed_command(program).startswith(f"{place}/")
+    ]
+
+
+def _start_units(order: HostConfig, programs: list[str], *, changed: bool) -> bool:
     STORE.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, url in (("state", order.state), ("broker", order.broker)):
         write_atomically(STORE / f"flowctl.{name}", url.encode())
-    programs = systemd_units.PROGRAMS if order.scheduler else ("agentd",)
-    ran = [unit.name for unit in systemd_units.status() if unit.active == "active"]
+    states = {unit.name: unit.active for unit in systemd_units.status()}
+    # `enable --now` would only wait for a daemon that is starting with the earlier order.
+    ran = [name for name, state in states.items() if state in ("active", "activating")]
     for program in programs:
-        systemd_units.install([program], options=host_install.options(order))
-        if changed and systemd_units.unit_name(program) in ran:
-            systemd_units.restart([program])
-    if scheduled and not order.scheduler:
-        systemd_units.uninstall(["schedulerd"])
-    return changed or systemd_units.unit_name("agentd") not in ran
+        is_replaced = changed and systemd_units.unit_name(program) in ran
+        systemd_units.install([program], options=host_install.options(order), restarts=is_replaced)
+    return changed or states[systemd_units.unit_name("agentd")] != "active"
 
 
 def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
@@ -276,6 +303,15 @@ def _prune(place: Path, kept: set[Path]) -> None:
     for path in old:
         if not any(word.startswith(str(path)) for word in used):
             shutil.rmtree(path)
+
+
+def _prune_certificates(place: Path, orders: list[HostConfig | None]) -> None:
+    """Remove the copies of certificates that none of these orders names."""
+    urls = [url for order in orders if order for url in (order.state, order.broker)]
+    named = {Path(file.path).name for url in urls for file in files_in(url)}
+    for copy in (place / host_install.CERTIFICATES).glob("*.pem"):
+        if copy.name not in named:
+            copy.unlink()
 
 
 def _end_workers(place: Path, clock: Clock) -> None:

@@ -1,4 +1,4 @@
-"""Installs, upgrades, inspects and removes flowctl on other hosts over SSH.
+"""The steps on a host that the `host` commands share: examine it, build a release, and activate it.
 
 `planning.host_install` decides on the steps; they are executed here, on several hosts in parallel.
 """
@@ -18,17 +18,17 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.settings import Settings, redact
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
 from flowctl.model.cluster.fleet import Agent
-from flowctl.model.cluster.hosts import SCHEDULER
-from flowctl.model.states import GONE, Desired
+from flowctl.model.states import GONE
 from flowctl.planning import host_install
-from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
+from flowctl.planning.host_install import HostConfig, HostFacts
 from flowctl.services import waiting
-from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.hosts import addresses, wheels
+from flowctl.services.hosts import wheels
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_daemons import RemovableFiles, Resident
-from flowctl.services.hosts.ssh import LONG, Shell, reach
+from flowctl.services.hosts.host_access import connect
+from flowctl.services.hosts.host_daemons import Resident
+from flowctl.services.hosts.ssh import LONG, Shell
 from flowctl.services.hosts.wheels import Wheel
 from flowctl.text.formatting import plural
 
@@ -48,7 +48,7 @@ class HostOutcome:
 
     host: str
     done: str
-    """`require_installed`, `upgraded`, `changed`, `unchanged`, `removed` ..., or `failed`."""
+    """`installed`, `upgraded`, `changed`, `unchanged`, `removed` ..., or `failed`."""
     agent: str = ""
     status: str = ""
     release: str = ""
@@ -159,32 +159,6 @@ def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
         )
 
 
-def install(
-    control: Control, host: HostAddress, requested: RequestedOptions, sent: WheelSet, report: Report
-) -> HostOutcome:
-    """Install flowctl on a host, or change its installation, and wait until its agent has registered.
-
-    Raises:
-        Refused: the host cannot have it.
-        TimedOut: the agent did not register in time.
-    """
-    with reach(host.address, key=host.key, report=report) as shell:
-        found = examine(shell, host)
-        check_name(found, fleet.agents(control))
-        order = host_install.merge_config(
-            found.order, requested, state=control.settings.state, broker=control.settings.broker
-        )
-        roles = (SCHEDULER,) if order.scheduler else ()
-        recorded = msgspec.structs.replace(host, agent=found.hostname, roles=roles)
-        with addresses.installing(control, recorded):
-            release = prepare(shell, found, host, sent)
-            began, agent = activate(control, shell, found, release, order)
-    done = (
-        "installed" if not found.release else "upgraded" if release != found.release else "changed"
-    )
-    return outcome(host, done if began.is_restarted else "unchanged", began, agent)
-
-
 def outcome(host: HostAddress, done: str, began: Resident, agent: Agent) -> HostOutcome:
     """Return the outcome on a host whose agent runs."""
     return HostOutcome(
@@ -199,19 +173,20 @@ def examine(shell: Shell, host: HostAddress) -> HostFacts:
     Raises:
         Refused: its python is too old.
     """
-    found = _probe(shell, host)
+    found = probe(shell, host)
     host_install.check_python(found)
     return found
 
 
 def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -> str:
-    """Install this version beside the active one, unless it is active; return the name of its release."""
-    release = found.release
-    if not host_install.same_release(release, sent.own.name):
+    """Install this version beside the active one, unless it is there; return the name of its release."""
+    present = (found.release, *found.built)
+    release = next((name for name in present if host_install.same_release(name, sent.own.name)), "")
+    if not release:
         release = f"{sent.own.name}-{secrets.token_hex(2)}"
         _build(shell, found, f"{found.path}/{release}", host.python, sent)
-        if found.release:
-            _keep_extensions(shell, f"{found.path}/{found.release}", f"{found.path}/{release}")
+    if found.release not in ("", release):
+        _keep_extensions(shell, f"{found.path}/{found.release}", f"{found.path}/{release}")
     if sent.secret_keys:
         file = f"{found.path}/{release}/{host_install.SECRET_KEYS}"
         shell.send(sent.secret_keys.encode(), file)
@@ -219,18 +194,43 @@ def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -
 
 
 def activate(
-    control: Control, shell: Shell, found: HostFacts, release: str, order: HostConfig
+    control: Control,
+    shell: Shell,
+    found: HostFacts,
+    release: str,
+    order: HostConfig | None = None,
+    *,
+    adds_api: bool = False,
 ) -> tuple[Resident, Agent]:
     """Let the daemons of a host run an installed release, and wait until its agent has registered.
+
+    Without an order, the host keeps its URLs and options.
 
     Raises:
         Refused: a daemon cannot be started.
         TimedOut: the agent did not register in time.
     """
+    file = f"{found.path}/{release}/{host_install.ORDER}"
+    if order is None:
+        copy_order(shell, f"{found.path}/{host_install.ORDER}", file)
+    else:
+        shell.send(msgspec.json.encode(order), file)
+    return settle(control, shell, found, release, adds_api=adds_api)
+
+
+def copy_order(shell: Shell, source: str, target: str) -> None:
+    """Copy an order file on a host, in one step and readable by its owner only."""
+    script = 'umask 077; cat -- "$1" > "$2.new" && mv -f -- "$2.new" "$2"'
+    shell.run(["sh", "-c", script, "sh", source, target])
+
+
+def settle(
+    control: Control, shell: Shell, found: HostFacts, release: str, *, adds_api: bool = False
+) -> tuple[Resident, Agent]:
+    """Activate a release whose folder contains an order; raises as `activate` does."""
     folder = f"{found.path}/{release}"
-    shell.send(msgspec.json.encode(order), f"{folder}/{host_install.ORDER}")
     fleet.recall_agents(control, [found.hostname])
-    activate = [f"{folder}/bin/flowctl", "resident", "settle"]
+    activate = [f"{folder}/bin/flowctl", "resident", "settle", *(["--api"] if adds_api else [])]
     began = host_install.answer(shell.run(activate, timeout=LONG), Resident)
     if began.is_restarted:
         shell.report(f"agent {began.agent} started; waiting until it registers")
@@ -245,10 +245,17 @@ def check_scheduler(shell: Shell, folder: str) -> None:
     Raises:
         Refused: it has ended.
     """
-    if scheduler_error := _look(shell, folder).scheduler_error:
+    if scheduler_error := look(shell, folder).scheduler_error:
         raise Refused(
             f"the scheduler ended: {scheduler_error}", remedy="flowctl doctor on that host"
         )
+
+
+def probe(shell: Shell, host: HostAddress) -> HostFacts:
+    """Return the facts about a host, whatever its version of Python."""
+    return host_install.answer(
+        shell.run([host.python, "-c", host_install.PROBE, host.path]), HostFacts
+    )
 
 
 def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
@@ -257,10 +264,10 @@ def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
     Raises:
         NotFound: it is not installed there.
     """
-    with reach(host.address, key=host.key, report=report) as shell:
+    with connect(host, report) as shell:
         found = require_installed(shell, host)
-        there = _look(shell, f"{found.path}/{host_install.CURRENT}")
-    agent = _agent(control, there.agent)
+        there = look(shell, f"{found.path}/{host_install.CURRENT}")
+    agent = find_agent(control, there.agent)
     ended = there.scheduler_error and f"the scheduler ended: {there.scheduler_error}"
     return HostOutcome(
         host.name, "runs" if there.pid else "ended",
@@ -269,55 +276,25 @@ def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
     )  # fmt: skip
 
 
-def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) -> HostOutcome:
-    """Remove flowctl from a host, after its work moved to other hosts; other files are kept.
-
-    Raises:
-        NotFound: it is not installed there.
-    """
-    control.may_write()
-    with reach(host.address, key=host.key, report=report) as shell:
-        found = require_installed(shell, host)
-        current = f"{found.path}/{host_install.CURRENT}/bin/flowctl"
-        there = _look(shell, f"{found.path}/{host_install.CURRENT}")
-        if there.pid:
-            _empty(control, there.agent, report)
-        words = [current, "resident", "leave", *(["--purge"] if purge else [])]
-        remains = host_install.answer(shell.run(words, timeout=LONG), RemovableFiles)
-        shell.run(["rm", "-rf", "--", *remains.ours], timeout=LONG)
-        if remains.others:
-            report(f"not removed: {', '.join(remains.others)}")
-        else:
-            shell.run(["rmdir", "--", found.path])
-    reason = ""
-    try:
-        if _agent(control, there.agent):
-            fleet.remove_agent(control, there.agent)
-    except Refused as error:
-        reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
-    return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
-
-
-def _probe(shell: Shell, host: HostAddress) -> HostFacts:
-    return host_install.answer(
-        shell.run([host.python, "-c", host_install.PROBE, host.path]), HostFacts
-    )
-
-
 def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
     """Return the facts about a host that has flowctl.
 
     Raises:
         NotFound: it is not installed there.
     """
-    found = _probe(shell, host)
+    found = probe(shell, host)
+    check_installed(host, found)
+    return found
+
+
+def check_installed(host: HostAddress, found: HostFacts) -> None:
+    """Raise `NotFound` unless a host has an active release."""
     if not found.release:
         raise NotFound(
             "flowctl",
             f"{host.name}:{found.path}",
             remedy="if it is installed elsewhere, add --path",
         )
-    return found
 
 
 def check_same(settings: Settings, host: HostAddress, found: HostFacts) -> None:
@@ -342,6 +319,7 @@ def check_same(settings: Settings, host: HostAddress, found: HostFacts) -> None:
 
 def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: WheelSet) -> None:
     files = {wheel.file: wheel.content for wheel in (sent.own, sent.pip) if wheel}
+    files[host_install.VERSIONS] = wheels.tested_versions()
     pip = sent.pip.file if sent.pip else ""
     try:
         for step in host_install.build(found, folder, python=python, wheel=sent.own.file, pip=pip):
@@ -362,11 +340,13 @@ def _keep_extensions(shell: Shell, earlier: str, folder: str) -> None:
         shell.report(f"kept the extensions and what they need: {', '.join(names)}")
 
 
-def _look(shell: Shell, folder: str) -> Resident:
+def look(shell: Shell, folder: str) -> Resident:
+    """Return the state of the daemons of a host, as the release in `folder` sees it."""
     return host_install.answer(shell.run([f"{folder}/bin/flowctl", "resident", "look"]), Resident)
 
 
-def _agent(control: Control, name: str) -> Agent | None:
+def find_agent(control: Control, name: str) -> Agent | None:
+    """Return an agent; None if the cluster has none of this name."""
     return next((agent for agent in fleet.agents(control) if agent.name == name), None)
 
 
@@ -374,46 +354,20 @@ def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -
     """Wait until the started process has registered in the state database."""
     there, deadline = began, control.clock.monotonic() + START_TIMEOUT
 
-    def look() -> waiting.ConditionState:
-        agent = _agent(control, there.agent)
+    def is_registered() -> waiting.ConditionState:
+        agent = find_agent(control, there.agent)
         has_reported = bool(agent and agent.pid == there.pid and agent.status not in GONE)
         return waiting.ConditionState(has_reported, there.sentence)
 
     while True:
         try:
-            waiting.until(look, control.clock, timeout=_LOOK, longest=0.5)
+            waiting.until(is_registered, control.clock, timeout=_LOOK, longest=0.5)
             return fleet.agent(control, there.agent)
         except TimedOut:
-            there = _look(shell, folder)
+            there = look(shell, folder)
         if not there.pid or control.clock.monotonic() > deadline:
             how = "ended" if not there.pid else f"has not registered after {START_TIMEOUT:g} s"
             raise TimedOut(
                 f"agent {there.agent} {how}: {there.sentence}",
                 remedy="flowctl doctor on that host",
             )
-
-
-def _empty(control: Control, name: str, report: Report) -> None:
-    """Stop an agent after its running calls; without any, wait only for a while."""
-    if _agent(control, name) is None:
-        return
-    fleet.request_agent(control, name, Desired.STOPPED)
-    deadline = control.clock.monotonic() + START_TIMEOUT
-
-    def look() -> waiting.ConditionState:
-        nonlocal deadline
-        agent, now = _agent(control, name), control.clock.monotonic()
-        if agent is None or agent.status in GONE:
-            return waiting.ConditionState(True, "")
-        sentence = f"agent {name} finishes its running calls"
-        calls = running_calls.describe(control, "agent", name)
-        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < START_TIMEOUT:
-            deadline = now + START_TIMEOUT
-            sentence = (
-                f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
-            )
-        if now >= deadline:
-            report(f"agent {name} did not stop within {START_TIMEOUT:g} s and is terminated")
-        return waiting.ConditionState(now >= deadline, sentence)
-
-    waiting.until(look, control.clock, on_change=report, longest=0.5)

@@ -38,9 +38,9 @@ from flowctl.services.access import accounts, contexts
 from flowctl.services.control import Control
 from flowctl.services.hosts import host_install, host_logins, local_daemons
 from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_access import connect
 from flowctl.services.hosts.host_install import HostOutcome
 from flowctl.services.hosts.host_logins import PasswordAnswer, PasswordRequest, PasswordStep
-from flowctl.services.hosts.ssh import reach
 from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
@@ -273,7 +273,7 @@ class PasswordChange:
         return host_install.on_each(hosts, partial(self._on_host, request), self._report)
 
     def _on_host(self, request: PasswordRequest, host: HostAddress) -> HostOutcome:
-        with reach(host.address, key=host.key, report=partial(self._report, host.name)) as shell:
+        with connect(host, partial(self._report, host.name)) as shell:
             found = host_install.require_installed(shell, host)
             words = [f"{found.path}/{plans.CURRENT}/bin/flowctl", "resident", "passwd"]
             try:

@@ -20,13 +20,14 @@ from flowctl.errors import FlowError
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import GONE, AgentStatus, DeploymentStatus, Desired
 from flowctl.planning import host_install as plans
-from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
+from flowctl.planning.host_install import HostFacts
 from flowctl.services import waiting
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses, host_install, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_access import connect
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
-from flowctl.services.hosts.ssh import Shell, reach
+from flowctl.services.hosts.ssh import Shell
 from flowctl.services.hosts.worker_replacement import replace_workers
 from flowctl.text.formatting import first_of, plural
 
@@ -50,7 +51,7 @@ class PreparedHost:
     found: HostFacts
     release: str
     """The new release."""
-    order: HostConfig
+    has_scheduler: bool
     obstacle: str
     """Why the host cannot return to the old version; empty if it can."""
 
@@ -79,7 +80,7 @@ class Upgrade:
         if found < required:
             self._migrate()
         ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
-        ready.sort(key=lambda item: item.order.scheduler)
+        ready.sort(key=lambda item: item.has_scheduler)
         for item in ready:
             self._record(self._switch(item))
         for item in ready:
@@ -112,7 +113,7 @@ class Upgrade:
                 return outcome
             return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
         try:
-            with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
+            with connect(host, self._reporter(host)) as shell:
                 python = f"{prepared.found.path}/{prepared.release}/bin/python"
                 words = [python, "-P", "-c", _OTHER_WORKERS, prepared.release]
                 pids = plans.answer(shell.run(words), list[int])
@@ -136,16 +137,14 @@ class Upgrade:
             self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
 
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
-        with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
+        with connect(host, self._reporter(host)) as shell:
             found = host_install.examine(shell, host)
             settings = self._control.settings
             host_install.check_same(settings, host, found)
-            order = plans.merge_config(
-                found.order, RequestedOptions(), state=settings.state, broker=settings.broker
-            )
+            has_scheduler = bool(found.order and found.order.scheduler)
             obstacle = self._find_obstacle(shell, host, found, schema)
             release = host_install.prepare(shell, found, host, self._sent)
-        self._prepared[host.name] = PreparedHost(host, found, release, order, obstacle)
+        self._prepared[host.name] = PreparedHost(host, found, release, has_scheduler, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
 
     def _find_obstacle(self, shell: Shell, host: HostAddress, found: HostFacts, schema: int) -> str:
@@ -196,15 +195,13 @@ class Upgrade:
         self, prepared: PreparedHost, release: str, before: frozenset[str]
     ) -> HostOutcome:
         host = prepared.host
-        with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
-            began, agent = host_install.activate(
-                self._control, shell, prepared.found, release, prepared.order
-            )
+        with connect(host, self._reporter(host)) as shell:
+            began, agent = host_install.activate(self._control, shell, prepared.found, release)
             if began.is_restarted:
                 agent = await_health(self._control, agent, before)
-            if prepared.order.scheduler:
+            if prepared.has_scheduler:
                 host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
-        addresses.note_upgraded(self._control, host, agent.name, scheduler=prepared.order.scheduler)
+        addresses.note_upgraded(self._control, host, agent.name, scheduler=prepared.has_scheduler)
         return host_install.outcome(
             host, "upgraded" if began.is_restarted else "unchanged", began, agent
         )

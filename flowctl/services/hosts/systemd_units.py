@@ -88,12 +88,12 @@ def find_file(name: str) -> Path:
 
 
 def texts_of(
-    program: str, options: Sequence[str] = (), *, root: Path = Path("/")
+    program: str, options: Sequence[str] | None = None, *, root: Path = Path("/")
 ) -> dict[str, str]:
     """Return the files of a daemon, with the path of the program as it is installed here.
 
     They name the servers that the machine below `root` is configured with: the daemon refuses to
-    start without them.
+    start without them. Without `options`, the daemon keeps those of its installed unit.
 
     Raises:
         Refused: the program or its unit is not installed.
@@ -107,17 +107,31 @@ def texts_of(
     }
 
 
-def _adapt_line(program: str, line: str, options: Sequence[str], root: Path) -> str:
+def _adapt_line(program: str, line: str, options: Sequence[str] | None, root: Path) -> str:
     key, equals, value = line.partition("=")
     if key == "ExecStart" and equals:
         command, *words = value.split()
-        return " ".join([f"ExecStart={_program(Path(command).name)}", *words, *options])
+        arguments = " ".join([*words, *(options or ())])
+        if options is None and program != PODMAN:
+            arguments = installed_command(program, root).partition(" ")[2] or arguments
+        return f"ExecStart={_program(Path(command).name)} {arguments}".rstrip()
     if key == "LoadCredential":
         name = value.partition(":")[0]
         return f"{key}={name}:{credentials.file_for(program, name.partition('.')[2], root)}"
     if line == f"Environment={credentials.REQUIRED}=":
         return line + ",".join(configured_servers(program, root))
     return line
+
+
+def installed_command(program: str, root: Path = Path("/")) -> str:
+    """Return the command line in the installed unit of a daemon; empty if there is none."""
+    try:
+        text = (root / TARGET.relative_to("/") / unit_name(program)).read_text()
+    except OSError:
+        return ""
+    lines = text.replace("\\\n", " ").splitlines()
+    commands = [line.partition("=")[2].strip() for line in lines if line.startswith("ExecStart=")]
+    return commands[-1] if commands else ""
 
 
 def configured_servers(program: str, root: Path) -> tuple[str, ...]:
@@ -152,11 +166,13 @@ def install(
     *,
     root: Path = Path("/"),
     enable: bool = True,
-    options: Sequence[str] = (),
+    options: Sequence[str] | None = None,
+    restarts: bool = False,
 ) -> list[Path]:
     """Write the units, and with `enable` start them now and at every boot; return the files.
 
-    `options` are additional options of the agent.
+    `options` are additional options of the agent; by default, each daemon keeps those that it has.
+    With `restarts`, running daemons are replaced; the workers of an agent keep running.
 
     Raises:
         Denied: only root may do this.
@@ -164,7 +180,7 @@ def install(
     """
     texts: dict[str, str] = {}
     for program in programs:
-        texts |= texts_of(program, options if program == "agentd" else (), root=root)
+        texts |= texts_of(program, options if program == "agentd" else None, root=root)
     folder = root / TARGET.relative_to("/")
     if enable and root == Path("/"):
         _check_systemd()
@@ -178,19 +194,24 @@ def install(
     except PermissionError as error:
         raise Denied(f"cannot write to {folder}", remedy="run it as root") from error
     if enable and root == Path("/"):
-        _start(programs)
+        _start(programs, restarts=restarts)
     return [folder / name for name in texts]
 
 
-def _start(programs: Sequence[str]) -> None:
+def _start(programs: Sequence[str], *, restarts: bool) -> None:
     """Start the units now and at every boot."""
-    _make_user()
+    make_user()
+    # systemd would give a new folder to the user of the daemons.
+    if not CONFIG.parent.exists():
+        CONFIG.parent.mkdir()
+        CONFIG.parent.chmod(0o755)
     if PODMAN in programs:
-        subordinate_ids.allocate(USER, _run)
+        subordinate_ids.allocate(USER, run_as_root)
     _systemctl("daemon-reload")
     if PODMAN in programs:
         _restart_agent()
-    _start_with(["enable", "--quiet", "--now"], programs)
+    _systemctl("enable", "--quiet", *map(unit_name, programs))
+    _start_with(["restart" if restarts else "start"], programs)
 
 
 def _start_with(words: Sequence[str], programs: Sequence[str]) -> None:
@@ -230,11 +251,14 @@ def check_reach(*places: Path) -> None:
             )
 
 
-def _make_user() -> None:
+def make_user() -> None:
+    """Create the user of the daemons, unless it exists."""
     try:
         pwd.getpwnam(USER)
     except KeyError:
-        _run(["useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", USER])
+        run_as_root(
+            ["useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", USER]
+        )
 
 
 def uninstall(programs: Sequence[str], *, root: Path = Path("/")) -> list[Path]:
@@ -282,11 +306,6 @@ def _unit(name: str) -> Unit:
     )
 
 
-def restart(programs: Sequence[str]) -> None:
-    """Restart daemons; the workers of an agent keep running."""
-    _start_with(["restart"], programs)
-
-
 def last_words(program: str) -> str:
     """Return the last lines of a daemon in the systemd journal."""
     identifier = "flowctl" if program == "api" else program
@@ -323,10 +342,16 @@ def _check_systemd() -> None:
 
 def _systemctl(*words: str) -> None:
     _check_systemd()
-    _run(["systemctl", *words])
+    run_as_root(["systemctl", *words])
 
 
-def _run(command: Sequence[str]) -> None:
+def run_as_root(command: Sequence[str]) -> None:
+    """Run a command that changes this machine.
+
+    Raises:
+        Denied: this user is not root.
+        Refused: it failed.
+    """
     if os.geteuid() != 0:
         raise Denied(f"{command[0]} needs root", remedy="run it with sudo")
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 import flowctl
 from flowctl.errors import Refused
+from flowctl.planning.host_install import VERSIONS
 from flowctl.services.hosts import distribution, systemd_units
 
 _OWN = ("flowctl", "agentd", "schedulerd")
@@ -56,6 +57,11 @@ def pip() -> Wheel | None:
         return None
     root = Path(str(found.locate_file("")))
     return _pack(found, found.version, dict(_tree(root, "pip")))
+
+
+def tested_versions() -> bytes:
+    """Return the versions of the dependencies with which this release was tested, as constraints."""
+    return (Path(flowctl.__file__).parent / VERSIONS).read_bytes()
 
 
 def _escape_name(found: Distribution) -> str:

@@ -23,6 +23,8 @@ from flowctl.planning.host_install import (
 BARE = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname="h1", pip=False)
 QUIET = "--quiet --no-input --disable-pip-version-check"
 PIP = "/opt/flowctl/r/installer/pip"
+VERSIONS = "/opt/flowctl/r/versions.txt"
+WHEEL = "/opt/flowctl/r/f.whl[api,postgres,s3,uv]"
 FULL = msgspec.structs.replace(BARE, pip=True)
 
 
@@ -38,8 +40,10 @@ def test_release_is_installed_with_the_bundled_pip() -> None:
         "send pip.whl to /opt/flowctl/r/pip.whl",
         "/opt/flowctl/r/bin/python -m zipfile -e /opt/flowctl/r/pip.whl /opt/flowctl/r/installer",
         "send f.whl to /opt/flowctl/r/f.whl",
-        f"/opt/flowctl/r/bin/python {PIP} install {QUIET} /opt/flowctl/r/f.whl[{host_install.EXTRAS}]",
+        f"send versions.txt to {VERSIONS}",
+        f"/opt/flowctl/r/bin/python {PIP} install {QUIET} --constraint {VERSIONS} {WHEEL}",
         "rm -rf /opt/flowctl/r/installer /opt/flowctl/r/f.whl /opt/flowctl/r/pip.whl",
+        "touch /opt/flowctl/r/built",
     ]
 
 
@@ -114,5 +118,5 @@ def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     found = probe(tmp_path)
     assert (found.path, found.release) == (str(tmp_path), release.name)
     assert found.order == InstalledConfig(
-        slots=2, cluster=host_install.cluster(order.state, order.broker)
+        slots=2, database="db", cluster=host_install.cluster(order.state, order.broker)
     )

@@ -39,7 +39,7 @@ class Hosts:
         self.steps: list[str] = []
         self.startable: set[str] = set()
         self.obstacle = ""
-        monkeypatch.setattr(host_upgrade, "reach", self.reach)
+        monkeypatch.setattr(host_upgrade, "connect", self.connect)
         monkeypatch.setattr(installed_schema, "start_obstacle", self.start_obstacle)
         for name in ("examine", "prepare", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
@@ -47,7 +47,8 @@ class Hosts:
         monkeypatch.setattr(host_upgrade, "await_health", lambda _control, found, _before: found)
 
     @contextmanager
-    def reach(self, address: str, **_: Any) -> Iterator[str]:
+    def connect(self, host: HostAddress, _report: object) -> Iterator[str]:
+        address = host.address
         if address == self.away:
             raise Unavailable(f"cannot reach {address}")
         yield address
@@ -70,7 +71,7 @@ class Hosts:
         return NEW
 
     def activate(
-        self, _control: Control, shell: str, _found: HostFacts, release: str, _order: object
+        self, _control: Control, shell: str, _found: HostFacts, release: str
     ) -> tuple[Resident, Any]:
         self.steps.append(f"{shell} {release[:3]}")
         self.runs[shell] = release

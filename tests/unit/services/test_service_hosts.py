@@ -94,6 +94,7 @@ def test_an_installation_is_packed_the_same_every_time(
         assert b"Requires-Dist: pika" in archive.read(metadata)
     assert {"agentd/runtime/executor.py", "flowctl/py.typed", "schedulerd/__main__.py"} <= names
     assert any(name.endswith("systemd/flowctl-agentd.service") for name in names)
+    assert "flowctl/versions.txt" in names
     assert not any("__pycache__" in name for name in names)
 
 

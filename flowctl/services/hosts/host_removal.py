@@ -1,0 +1,89 @@
+"""Removes flowctl from a host, after its work has moved to other hosts."""
+
+from __future__ import annotations
+
+from flowctl.config.credentials import SECRET_KEYS, STORE
+from flowctl.errors import Refused
+from flowctl.model.states import GONE, Desired
+from flowctl.planning import host_install as plans
+from flowctl.planning.host_install import HostFacts
+from flowctl.services import waiting
+from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.control import Control
+from flowctl.services.hosts import host_access, host_daemons, host_install
+from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_daemons import RemovableFiles
+from flowctl.services.hosts.host_install import START_TIMEOUT, HostOutcome, Report, find_agent
+from flowctl.services.hosts.ssh import LONG, Shell
+
+
+def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) -> HostOutcome:
+    """Remove flowctl from a host, also if its installation has failed; other files are kept.
+
+    Raises:
+        NotFound: it is not installed there.
+    """
+    control.may_write()
+    with host_access.connect(host, report) as shell:
+        found = host_install.probe(shell, host)
+        if found.built and not found.release:
+            _delete(shell, found, found.built[-1], purge=purge)
+            return HostOutcome(host.name, "removed")
+        host_install.check_installed(host, found)
+        there = host_install.look(shell, f"{found.path}/{plans.CURRENT}")
+        if there.pid:
+            _empty(control, there.agent, report)
+        _delete(shell, found, plans.CURRENT, purge=purge)
+    reason = ""
+    try:
+        if find_agent(control, there.agent):
+            fleet.remove_agent(control, there.agent)
+    except Refused as error:
+        reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
+    return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
+
+
+def _delete(shell: Shell, found: HostFacts, release: str, *, purge: bool) -> None:
+    """Stop the daemons and delete the files of the installation."""
+    program = f"{found.path}/{release}/bin/flowctl"
+    words = [program, "resident", "leave", *(["--purge"] if purge else [])]
+    remains = plans.answer(shell.run(words, timeout=LONG), RemovableFiles)
+    shell.run(["rm", "-rf", "--", *_key_files(found, remains), *remains.ours], timeout=LONG)
+    if remains.others:
+        shell.report(f"not removed: {', '.join(remains.others)}")
+    else:
+        shell.run(["rmdir", "--", found.path])
+
+
+def _key_files(found: HostFacts, remains: RemovableFiles) -> list[str]:
+    """Return the agent's own copies of the keys for secrets; hosts with 0.5.0 do not list them."""
+    files = [f"{found.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"]
+    if str(STORE / f"flowctl.{SECRET_KEYS}") in remains.ours:  # no service is left
+        files.append(f"{host_daemons.KEPT[0]}/data/{plans.SECRET_KEYS}")
+    return files
+
+
+def _empty(control: Control, name: str, report: Report) -> None:
+    """Stop an agent after its running calls; without any, wait only for a while."""
+    if find_agent(control, name) is None:
+        return
+    fleet.request_agent(control, name, Desired.STOPPED)
+    deadline = control.clock.monotonic() + START_TIMEOUT
+
+    def look() -> waiting.ConditionState:
+        nonlocal deadline
+        agent, now = find_agent(control, name), control.clock.monotonic()
+        if agent is None or agent.status in GONE:
+            return waiting.ConditionState(True, "")
+        sentence = f"agent {name} finishes its running calls"
+        calls = running_calls.describe(control, "agent", name)
+        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < START_TIMEOUT:
+            deadline = now + START_TIMEOUT
+            sentence = (
+                f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
+            )
+        if now >= deadline:
+            report(f"agent {name} did not stop within {START_TIMEOUT:g} s and is terminated")
+        return waiting.ConditionState(now >= deadline, sentence)
+
+    waiting.until(look, control.clock, on_change=report, longest=0.5)
