@@ -44,6 +44,8 @@ POINTS = (
     "passwords.changed",  # both servers have the new passwords, hosts still try the old ones first
     "servers.packages",  # the packages of the servers are installed, nothing is configured
     "servers.started",  # both servers run, the host does not record them as complete
+    "hosts.servers",  # the servers are installed, this machine has no context for them
+    "hosts.activated",  # the daemons of a host have new URLs, its workers the old ones
 )
 """All points; the tests cover each."""
 
