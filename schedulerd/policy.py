@@ -26,6 +26,9 @@ class Policy:
     look: Annotated[float, "interval of planning while nothing changes"] = _scaled(3.0)
     suspect_after: Annotated[float, "silence after which an agent gets no new deployments"] = 10.0
     lost_after: Annotated[float, "silence after which the work of an agent is moved"] = 30.0
+    balance_after: Annotated[
+        float, "time after the return of an agent at which work begins to move to it"
+    ] = 5.0
     sweep_after: Annotated[float, "age at which unsent messages are published again"] = 5.0
     autoscale_every: Annotated[float, "interval of automatic scaling"] = _scaled(2.0)
     sample_every: Annotated[float, "interval of recording metrics"] = _scaled(5.0)

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import msgspec
 
 from flowctl.model.cluster.fleet import Agent, Deployment, Resources, Worker
-from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Retire
+from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Resume, Retire
 from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import (
     AgentStatus,
@@ -132,9 +132,12 @@ def apply_steps(snapshot: Fleet, steps: Iterable[PlacementStep], *, finish: bool
                     step.concurrency,
                     network=step.network,
                     processor=step.processor,
+                    requested_status=Desired.PAUSED if step.is_standby else Desired.RUNNING,
                 )
             case Resize():
                 claims[key] = msgspec.structs.replace(claims[key], concurrency=step.concurrency)
+            case Resume():
+                claims[key] = msgspec.structs.replace(claims[key], requested_status=Desired.RUNNING)
             case Retire():
                 claims[key] = msgspec.structs.replace(claims[key], requested_status=Desired.REMOVED)
     left = [

@@ -15,6 +15,11 @@ def target_concurrency(processor: Processor) -> int:
     return clamp_concurrency(processor.spec.concurrency, processor.spec.scale)
 
 
+def is_serial(spec: ProcessorSpec) -> bool:
+    """Return whether a processor never runs more than one call at a time."""
+    return (spec.scale.max if spec.scale else spec.concurrency) == 1
+
+
 def clamp_concurrency(concurrency: int, scale: Scale | None) -> int:
     """Return `concurrency` within the bounds of autoscaling, if there are any."""
     if scale is None:

@@ -41,7 +41,8 @@ def takes_new(agent: Agent) -> bool:
     return is_open and not (agent.resources.extensions and agent.resources.health_problem)
 
 
-def _constraint(spec: ProcessorSpec) -> Constraint:
+def constraint_of(spec: ProcessorSpec) -> Constraint:
+    """Return what decides which agents are eligible for a processor."""
     labels = tuple(sorted(spec.labels.items()))
     return spec.host, bool(spec.container.image), labels
 
@@ -120,7 +121,7 @@ class FreeCapacity:
 
         `take` must follow. So planning does not take a time of processors times agents.
         """
-        key = (packs, _constraint(spec), spec.resources)
+        key = (packs, constraint_of(spec), spec.resources)
         if (queue := self._queues.get(key)) is None:
             names = [agent.name for agent in self.candidates(spec)]
             queue = self._queues[key] = _AgentQueue(names, self, spec.resources, packs=packs)
@@ -151,7 +152,7 @@ class FreeCapacity:
 
     def candidates(self, spec: ProcessorSpec) -> list[Agent]:
         """Return the agents that `spec` allows, whatever their status."""
-        key = _constraint(spec)
+        key = constraint_of(spec)
         if key not in self._candidates:
             named = [self.agents[spec.host]] if spec.host in self.agents else []
             agents = named if spec.host else self.agents.values()
@@ -160,14 +161,14 @@ class FreeCapacity:
 
     def open_agents(self, spec: ProcessorSpec) -> int:
         """Return how many agents that `spec` allows accept deployments, free slots or not."""
-        key = _constraint(spec)
+        key = constraint_of(spec)
         if key not in self._open:
             self._open[key] = sum(takes_new(candidate) for candidate in self.candidates(spec))
         return self._open[key]
 
     def largest(self, spec: ProcessorSpec) -> Largest | None:
         """Return what was left when `spec` did not fit any more; None if no agent had a free slot."""
-        key = (_constraint(spec), spec.resources)
+        key = (constraint_of(spec), spec.resources)
         if key not in self._largest:
             names = sorted(agent.name for agent in self.candidates(spec) if self.free(agent.name))
             left = [(self.left[name], name) for name in names]

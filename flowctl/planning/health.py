@@ -71,6 +71,7 @@ def health(
         for deployment in deployments
         if deployment.requested_status is not Desired.REMOVED
     ]
+    active = _without_arrivals(processor, active)
     deployed = {
         deployment.name: deployment.concurrency
         for deployment in active
@@ -88,6 +89,15 @@ def health(
         deployed=sum(deployment.concurrency for deployment in active),
         running=running,
     )
+
+
+def _without_arrivals(processor: Processor, active: list[Deployment]) -> list[Deployment]:
+    """Leave out the targets of moves: they do not serve yet, and the others have the desired concurrency."""
+    if len(active) <= 1:
+        return active
+    needed = [item for item in active if item.status in SERVING or item.pinned]
+    is_complete = sum(item.concurrency for item in needed) == target_concurrency(processor)
+    return needed if needed and is_complete else active
 
 
 def _judge(
@@ -108,7 +118,7 @@ def _judge(
         return ProcessorStatus.ERROR, f"{first.name} on {first.agent}: {first.reason}"
     if not active:
         return _waiting_status(processor, lack), lack
-    return _serving_status(processor, active), lack
+    return _serving_status(processor, active, every), lack
 
 
 def _resting_status(processor: Processor, every: Sequence[Deployment]) -> ProcessorStatus:
@@ -125,11 +135,16 @@ def _waiting_status(processor: Processor, lack: str) -> ProcessorStatus:
     return ProcessorStatus.PENDING if lack else ProcessorStatus.STARTING
 
 
-def _serving_status(processor: Processor, active: Sequence[Deployment]) -> ProcessorStatus:
+def _serving_status(
+    processor: Processor, active: Sequence[Deployment], every: Sequence[Deployment]
+) -> ProcessorStatus:
     states = {deployment.status for deployment in active}
     if processor.requested_status is Desired.PAUSED:
         paused = states == {DeploymentStatus.PAUSED}
         return ProcessorStatus.PAUSED if paused else ProcessorStatus.STARTING
+    if any(deployment.requested_status is Desired.REMOVED for deployment in every):
+        # A standby waits for the last call of its predecessor.
+        states = {item.status for item in active if item.requested_status is not Desired.PAUSED}
     return ProcessorStatus.RUNNING if states <= SERVING else ProcessorStatus.STARTING
 
 

@@ -8,8 +8,8 @@ only in a later snapshot, when their workers have ended.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import product
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from itertools import count, product
 
 from msgspec import Struct
 
@@ -21,7 +21,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import SERVING, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
-from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
+from flowctl.planning.desired_concurrency import is_eligible, ready_concurrency, target_concurrency
 from flowctl.planning.free_capacity import FreeCapacity, is_draining, is_gone, takes_new
 from flowctl.planning.shortage import why_exceeded, why_unplaced
 from flowctl.text.formatting import plural
@@ -87,10 +87,11 @@ class _Draft:
         }
         self._capacity = FreeCapacity(fleet.agents, fleet.deployments, self._needs, self._sharing)
         self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
+        self._ready = {(w.network, w.deployment): w.executors for w in fleet.workers}
         self._exceeded: dict[str, Amounts] = {}
         """What is left of the offer of agents whose pinned deployments exceed it."""
         self._names = {(deployment.network, deployment.name) for deployment in fleet.deployments}
-        self._numbers: dict[Key, int] = defaultdict(int)
+        self._unused_names: dict[Key, Iterator[str]] = {}
         self._creates: list[Create] = []
         self._target: dict[Key, int] = {}
         self._claims: dict[Key, list[Deployment]] = defaultdict(list)
@@ -118,6 +119,8 @@ class _Draft:
     def shrink(self, processor: Processor) -> None:
         """Remove surplus concurrency of a processor."""
         overage = self._deployed_concurrency(processor) - target_concurrency(processor)
+        if overage > 0:
+            overage -= self._cut_unready(processor, overage)
         if overage <= 0:
             return
         claims = [claim for claim in self._free_claims(processor) if self._of(claim)]
@@ -128,6 +131,20 @@ class _Draft:
         for claim in claims:
             if claim.name in changed:
                 self._cut(claim, self._of(claim) - changed[claim.name])
+
+    def _cut_unready(self, processor: Processor, overage: int) -> int:
+        """Remove executors that are being added to a running worker; return their concurrency."""
+        left = overage
+        for claim in self._free_claims(processor):
+            if ready := self._ready.get(_claim_key(claim)):
+                serving = max(
+                    ready_concurrency(ready, processor.spec, claim.concurrency),
+                    self._busy.get(_claim_key(claim), 0),
+                )
+                if (unready := min(left, self._of(claim) - serving)) > 0:
+                    self._cut(claim, unready)
+                    left -= unready
+        return overage - left
 
     def evict(self, processors: Sequence[Processor]) -> None:
         """Retire deployments on agents that now offer less than is used: idle ones, then the newest."""
@@ -232,10 +249,10 @@ class _Draft:
             for claim in claims:
                 slots = self._of(claim)
                 if slots == 0 and claim.concurrency:
-                    retires.append(Retire(**_place_of(claim)))
+                    retires.append(Retire(**place_of(claim)))
                 elif slots != claim.concurrency:
                     resizes.append(
-                        (slots - claim.concurrency, Resize(**_place_of(claim), concurrency=slots))
+                        (slots - claim.concurrency, Resize(**place_of(claim), concurrency=slots))
                     )
         resizes.sort(key=lambda resize: (resize[0] > 0, resize[1].network, resize[1].deployment))
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
@@ -267,11 +284,9 @@ class _Draft:
 
     def _new_name(self, processor: Processor) -> str:
         key = (processor.network, processor.name)
-        while True:
-            self._numbers[key] += 1
-            name = f"{processor.name}.deploy{self._numbers[key]}"
-            if (processor.network, name) not in self._names:
-                return name
+        if key not in self._unused_names:
+            self._unused_names[key] = unused_names(processor, self._names)
+        return next(self._unused_names[key])
 
     def _cut(self, claim: Deployment, concurrency: int) -> None:
         before = self._of(claim)
@@ -310,6 +325,12 @@ class _Draft:
         return well, claim.status in SERVING, -share if packs else share, claim.name
 
 
+def unused_names(processor: Processor, taken: Set[Key]) -> Iterator[str]:
+    """Yield names for new deployments of a processor."""
+    names = (f"{processor.name}.deploy{number}" for number in count(1))
+    return (name for name in names if (processor.network, name) not in taken)
+
+
 def _may_stay(agent: Agent | None, processor: Processor) -> bool:
     if agent is None or is_gone(agent) or is_draining(agent):
         return False
@@ -328,7 +349,8 @@ def _step_key(step: PlacementStep) -> Key:
     return step.network, step.deployment
 
 
-def _place_of(claim: Deployment) -> dict[str, str]:
+def place_of(claim: Deployment) -> dict[str, str]:
+    """Return the fields that all steps for a deployment have."""
     return {
         "network": claim.network,
         "processor": claim.processor,

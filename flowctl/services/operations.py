@@ -109,8 +109,8 @@ def _copy(kind: str) -> Run:
     return run
 
 
-def _agent(desired: Desired) -> Run:
-    return lambda control, name, _: fleet.request_agent(control, name, desired)
+def _agent(desired: Desired, *, move: bool = False) -> Run:
+    return lambda control, name, _: fleet.request_agent(control, name, desired, move=move)
 
 
 def _purge(control: Control, name: str, _argument: str) -> int:
@@ -181,6 +181,10 @@ OPERATIONS = (
     Operation(("rename",), _NETWORK, _rename_network, Danger.MODERATE, "rename network"),
     Operation(("copy",), _NETWORK, _copy("network"), Danger.MODERATE, "copy network"),
     Operation(("drain", "pause"), _AGENT, _agent(Desired.PAUSED), command="agent drain"),
+    Operation(
+        ("evacuate",), _AGENT, _agent(Desired.PAUSED, move=True), Danger.MODERATE,
+        "agent drain --move",
+    ),
     Operation(("resume", "start"), _AGENT, _agent(Desired.RUNNING), command="agent resume"),
     Operation(("stop",), _AGENT, _agent(Desired.STOPPED), Danger.SEVERE, "agent stop"),
     Operation(

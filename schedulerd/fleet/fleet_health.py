@@ -72,6 +72,8 @@ class CutOffAgents:
         self._since: dict[str, float] = {}
         self._last: dict[str, float] = {}
         """When each agent was last found to be cut off."""
+        self.names: set[str] = set()
+        """The agents that the last plan moved work away from."""
 
     def plan(self, fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
         """Return the plan for a fleet; it moves work away from these agents and unhealthy ones where others have room."""
@@ -85,8 +87,8 @@ class CutOffAgents:
             log.warning("cannot work: %s", ", ".join(sorted(new)))
         self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
         self._last |= dict.fromkeys(cut_off, now)
-        cut_off |= unhealthy_agents(fleet)
-        return plan_around(fleet, cut_off, names | self._last.keys(), extension)
+        self.names = cut_off | unhealthy_agents(fleet)
+        return plan_around(fleet, self.names, names | self._last.keys(), extension)
 
 
 def finish_retired(control: Control, fleet: Fleet) -> int:

@@ -9,10 +9,13 @@ from msgspec import Struct
 
 from flowctl import failpoints
 from flowctl.extensions.kinds import STRATEGY
+from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet, PlacementStep
 from flowctl.model.states import AgentStatus
 from flowctl.planning.health import Health
+from flowctl.planning.moving.evacuation import STAYS
+from flowctl.planning.moving.mover import Mover, MovingPlan
 from flowctl.planning.placement import PlacementPlan
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
@@ -50,6 +53,9 @@ class Planner:
         self._cut_off = fleet_health.CutOffAgents(control, policy)
         self._copies = CopyUpdater(control)
         self.extensions = ExtensionReporter(control, term)
+        self._mover = Mover(
+            policy.balance_after, self._cut_off.plan, self.extensions.strategies.call
+        )
 
     def look(self) -> PlannerRun:
         """Bring the fleet one step nearer to the desired state.
@@ -62,10 +68,12 @@ class Planner:
             fleet = self._control.store.fleet.snapshot()
         if not self._observe:
             self._copies.run(fleet)
-        strategies = self.extensions.strategies
-        strategies.begin(_strategy_names(fleet))
-        placement = self._cut_off.plan(fleet, strategies.call)
+        self.extensions.strategies.begin(_strategy_names(fleet))
+        moving = self._mover.plan(fleet, self._control.clock.monotonic(), self._cut_off.names)
+        placement = moving.placement
         placed = self._place(placement.steps)
+        if not self._observe:
+            self._report_moves(moving)
         self.extensions.record()
         seen = fleet_health.write_health(self._control, fleet, placement.unplaced)
         is_steady = all(
@@ -74,10 +82,29 @@ class Planner:
         )
         return PlannerRun(
             revision=fleet.revision,
-            restless=not is_steady or placed > 0,
+            restless=not is_steady or placed > 0 or (bool(self._mover.moves) and not self._observe),
             placed=placed,
             sentence=describe(fleet, placement, seen, placed, observe=self._observe),
         )
+
+    def _report_moves(self, moving: MovingPlan) -> None:
+        for move in moving.begun:
+            log.info(
+                "%s: moving concurrency %d from %s to %s",
+                "/".join(move.key), move.concurrency, move.source.agent, move.arrival.agent,
+            )  # fmt: skip
+        now = self._control.clock.now()
+        events = [
+            Event(
+                id=0, at=now, kind="deployment", object=deployment.name, action=STAYS,
+                note=f"on {deployment.agent}: {reason}", network=deployment.network,
+            )
+            for deployment, reason in moving.staying
+        ]  # fmt: skip
+        for event in events:
+            log.warning("%s/%s stays %s", event.network, event.object, event.note)
+        if events:
+            self._control.store.events.add(events)
 
     def _place(self, steps: Sequence[PlacementStep]) -> int:
         """Execute the first steps in short transactions, and return their number.

@@ -149,6 +149,7 @@ USES: dict[str, dict[str, Any]] = {
     "rename network": {"right": DEVELOP, "argument": "{0.name}b"},
     "copy network": {"right": DEVELOP, "argument": "{0.name}b", "is_locked": False},
     "drain agent": {"right": OPERATE, "is_locked": False},
+    "evacuate agent": {"right": OPERATE, "is_locked": False},
     "resume agent": {"right": OPERATE, "prepare": drain, "is_locked": False},
     "stop agent": {"right": OPERATE, "is_locked": False},
     "forget agent": {"right": OPERATE, "is_locked": False},

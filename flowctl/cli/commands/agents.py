@@ -11,12 +11,14 @@ from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_agent
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
-from flowctl.cli.frame.parameters import Interrupt, Yes
+from flowctl.cli.frame.parameters import Interrupt, Timeout, Yes
 from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Agent
+from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
-from flowctl.services import operations
-from flowctl.services.cluster import fleet, running_calls
+from flowctl.services import operations, waiting
+from flowctl.services.cluster import drains, fleet, running_calls
 
 app = command_app(group=True)
 
@@ -26,16 +28,55 @@ Names = Annotated[
 ]
 
 
-def _add(verb: str, text: str) -> None:
-    """Add the command of an operation that has no arguments but the agents."""
+@app.command(
+    name="drain", epilog="flowctl agent drain host1\nflowctl agent drain host1 --move --wait"
+)
+def drain(
+    ctx: typer.Context,
+    names: Names,
+    move: Annotated[
+        bool, typer.Option("--move", help="Also move their work to other agents.")
+    ] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="With --move: wait until they have no workers.")
+    ] = False,
+    timeout: Timeout = "",
+) -> None:
+    """Stop placing new workers on agents; their workers stay (like `kubectl cordon`).
 
-    @app.command(name=verb, epilog=f"flowctl agent {verb} host1", help=text)
-    def run(ctx: typer.Context, names: Names) -> None:
-        request_agents(ctx, names, verb)
+    With --move, each worker ends when its replacement on another agent is ready, and after its running calls.
+    """
+    if wait and not move:
+        raise InvalidInput("without --move, there is nothing to wait for", remedy="add --move")
+    if timeout and not wait:
+        raise InvalidInput("--timeout needs --wait", remedy="add --move --wait")
+    limit = seconds(timeout)
+    request_agents(ctx, names, "evacuate" if move else "drain")
+    if wait:
+        _await_empty(ctx, [_bare(name) for name in names], limit)
 
 
-_add("drain", "Stop placing new workers on agents; their workers stay (like `kubectl cordon`).")
-_add("resume", "Resume drained agents.")
+def _await_empty(ctx: typer.Context, names: list[str], limit: float) -> None:
+    session = session_of(ctx)
+    with session.control(timeout=limit) as control:
+
+        def one(name: str) -> None:
+            outcome = waiting.until(
+                partial(drains.check_empty, control, name),
+                control.clock,
+                timeout=limit,
+                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
+                longest=0.5,
+            )
+            print_message(session.flags, outcome)
+
+        for_each(names, one)
+
+
+@app.command(name="resume", epilog="flowctl agent resume host1")
+def resume(ctx: typer.Context, names: Names) -> None:
+    """Resume drained agents; the scheduler moves work back to them."""
+    request_agents(ctx, names, "resume")
 
 
 @app.command(name="stop", epilog="flowctl agent stop host1")
@@ -83,6 +124,8 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
             show_done(session.flags, "agent", name, fleet.describe_effect(found), builtin(found))
             if awaited := running_calls.describe_awaited(control, verb, "agent", name, force=force):
                 print_message(session.flags, awaited)
+            if found.moves_work and (files := drains.describe_left_files(control, found)):
+                print_message(session.flags, f"warning: {files}")
 
         for_each([_bare(name) for name in names], one)
 

@@ -85,12 +85,18 @@ class Create(PlacementStep, frozen=True, kw_only=True, tag="create"):
     """Reserve slots of an agent for a processor."""
 
     concurrency: int
+    is_standby: bool = False
+    """Whether it starts paused, and gets calls only after `Resume`."""
 
 
 class Resize(PlacementStep, frozen=True, kw_only=True, tag="resize"):
     """Change the number of reserved slots, and of executors."""
 
     concurrency: int
+
+
+class Resume(PlacementStep, frozen=True, kw_only=True, tag="resume"):
+    """Let a standby start calls."""
 
 
 class Retire(PlacementStep, frozen=True, kw_only=True, tag="retire"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -49,16 +50,15 @@ def agent(control: Control, name: str) -> Agent:
     return control.store.fleet.agent(name)
 
 
-def request_agent(control: Control, name: str, desired: Desired) -> Agent:
-    """Request that an agent run, drain or stop."""
+def request_agent(control: Control, name: str, desired: Desired, *, move: bool = False) -> Agent:
+    """Request that an agent run, drain or stop; with `move`, the work of a drained one goes to others."""
     control.may_write(Right.OPERATE)
     agent(control, name)
     verb = "resume" if desired is Desired.RUNNING else "drain"
     verb = "stop" if desired is Desired.STOPPED else verb
-    command = f"flowctl agent {verb} {name}"
-    change_log.on_agent(
-        control, name, verb, command, lambda: control.store.fleet.request_agent(name, desired)
-    )
+    command = f"flowctl agent {verb} {name}" + (" --move" if move else "")
+    request = partial(control.store.fleet.request_agent, name, desired, move=move)
+    change_log.on_agent(control, name, verb, command, request)
     return agent(control, name)
 
 
@@ -66,7 +66,8 @@ def describe_effect(found: Agent) -> str:
     """Return a sentence about the effect of a request to an agent, which may not be running."""
     desired = found.requested_status
     if found.status not in GONE:
-        return f"agent {found.name} {_NEXT[desired]}"
+        more = ", and its work moves to other agents" if found.moves_work else ""
+        return f"agent {found.name} {_NEXT[desired]}{more}"
     if desired is Desired.STOPPED:
         return f"agent {found.name} is {found.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"

@@ -96,10 +96,18 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
         worker
         for network in sorted({network for network, _ in names})
         for worker in control.store.fleet.workers(network)
-        if worker.status is WorkerStatus.DRAINING
-        and worker.busy
-        and (network, worker.processor) in names
+        if (network, worker.processor) in names
     ]
+    return _awaited_by(control, workers)
+
+
+def describe_ending(control: Control, agent: str) -> str:
+    """Return a sentence about the calls that delay the end of workers of an agent, if any."""
+    return _awaited_by(control, control.store.fleet.workers(agent=agent))
+
+
+def _awaited_by(control: Control, found: Sequence[Worker]) -> str:
+    workers = [worker for worker in found if worker.status is WorkerStatus.DRAINING and worker.busy]
     if not workers:
         return ""
     remedy = f"flowctl kill {workers[0].name}"

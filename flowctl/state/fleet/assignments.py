@@ -194,12 +194,12 @@ def _pids_to_kill(database: Database, network: str) -> dict[str, int]:
 
 
 def _shares(database: Database, network: str, processors: list[str]) -> Counter[str]:
-    """Return the number of active deployments of each processor."""
+    """Return the number of deployments of each processor that may start calls."""
     rows = select(
         database,
         [DeploymentRow.processor],
         DeploymentRow.network == network,
         DeploymentRow.processor.in_(processors),
-        DeploymentRow.requested_status != Desired.REMOVED,
+        DeploymentRow.requested_status.not_in([Desired.REMOVED, Desired.PAUSED]),
     )
     return Counter(name for (name,) in rows)

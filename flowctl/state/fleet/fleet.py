@@ -210,18 +210,18 @@ class Fleets(Repository):
         return load(self.database, Node, NodeRow)
 
     @writing
-    def request_agent(self, name: str, desired: Desired) -> Agent:
-        """Write the requested status of an agent.
+    def request_agent(self, name: str, desired: Desired, *, move: bool = False) -> Agent:
+        """Write the requested status of an agent, and whether its work is to move.
 
         Raises:
             NotFound: there is none of that name.
         """
         lock_desired_state(self.database)
         present = self.agent(name)
-        if present.requested_status is desired:
+        if present.requested_status is desired and present.moves_work == move:
             return present
-        record(self.database, "agent", name, "requested", desired)
-        agent_requests.request(self.database, name, desired)
+        record(self.database, "agent", name, "requested", f"{desired}, move" if move else desired)
+        agent_requests.request(self.database, name, desired, move=move)
         bump_revision(self.database)
         return self.agent(name)
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.fleet import Agent, Deployment
-from flowctl.model.cluster.placement import Create, PlacementStep, Resize
+from flowctl.model.cluster.placement import Create, PlacementStep, Resize, Resume
 from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import ALIVE, AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.amounts import Amounts
@@ -73,6 +73,7 @@ class Placement:
             self._left[claim.agent].take(claim.needs, claim.slots)
         self.created: dict[Key, tuple[Create, Desired]] = {}
         self.resized: dict[Key, int] = {}
+        self.resumed: list[Key] = []
         self.retired: list[Key] = []
         self.events: list[tuple[PlacementStep, str, str]] = []
         """Events in order: the step, the action and a note."""
@@ -87,6 +88,8 @@ class Placement:
             return "the deployment is gone"
         if isinstance(step, Resize):
             return self._resize(key, step, present)
+        if isinstance(step, Resume):
+            return self._resume(key, step)
         self._retire(key, step, present)
         return ""
 
@@ -101,7 +104,8 @@ class Placement:
         claim = Claim(step.agent, step.concurrency, needs, self._sharing.get(processor, 1))
         if refusal := self._check_capacity(step.agent, claim.slots, needs):
             return refusal
-        self.created[key] = step, desired
+        is_paused = step.is_standby and desired is Desired.RUNNING
+        self.created[key] = step, Desired.PAUSED if is_paused else desired
         self._claims[key] = claim
         self._left[step.agent].take(needs, claim.slots)
         self.events.append((step, "created", f"on {step.agent}, concurrency {step.concurrency}"))
@@ -120,6 +124,13 @@ class Placement:
         self.events.append(
             (step, "resized", f"concurrency {present.concurrency} -> {step.concurrency}")
         )
+        return ""
+
+    def _resume(self, key: Key, step: Resume) -> str:
+        if self._processors.get((step.network, step.processor)) is not Desired.RUNNING:
+            return "the processor is not to run"
+        self.resumed.append(key)
+        self.events.append((step, "resumed", f"on {step.agent}"))
         return ""
 
     def _retire(self, key: Key, step: PlacementStep, present: Claim) -> None:
@@ -220,6 +231,10 @@ def _write(database: Database, placement: Placement) -> None:
         for network, names in _by_network(keys):
             where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
             update(database, DeploymentRow, where, concurrency=concurrency, **write_stamp(database))
+    for network, names in _by_network(placement.resumed):
+        where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
+        values = {"requested_status": Desired.RUNNING, **write_stamp(database)}
+        update(database, DeploymentRow, where, **values)
     for network, names in _by_network(placement.retired):
         retire(database, *exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names))
     now = database.clock.now()

@@ -21,12 +21,12 @@ _SERVING = SQL(
 )
 
 
-def request(database: Database, name: str, desired: Desired) -> None:
+def request(database: Database, name: str, desired: Desired, *, move: bool = False) -> None:
     """Write the requested status of an agent, and the status that follows from it."""
     where = [AgentRow.name == name]
     for before, status in select(database, [AgentRow.requested_status, AgentRow.status], *where):
         follows = status_after(status, before, desired)
-        values = {"requested_status": desired, "status": follows}
+        values = {"requested_status": desired, "moves_work": move, "status": follows}
         update(database, AgentRow, where, **values, **write_stamp(database))
         if follows is not status:
             record(database, "agent", name, "status", f"{status} -> {follows}")

@@ -16,7 +16,7 @@ from flowctl.recipe.changes.change_text import summary
 from flowctl.render.basics.lines import Line
 from flowctl.render.calls.call_tables import cancelled_call
 from flowctl.services import operations
-from flowctl.services.cluster import fleet, health
+from flowctl.services.cluster import drains, fleet, health
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
 from flowctl.services.networks import versions
@@ -111,6 +111,11 @@ def _agent_message(_control: Control, _target: Target, found: Agent) -> str:
     return fleet.describe_effect(found)
 
 
+def _evacuated_message(control: Control, _target: Target, found: Agent) -> str:
+    sentences = fleet.describe_effect(found), drains.describe_left_files(control, found)
+    return "; ".join(filter(None, sentences))
+
+
 def _forgotten_message(_control: Control, target: Target, _result: None) -> str:
     return f"agent {target.name} forgotten"
 
@@ -172,6 +177,7 @@ CHANGES = (
     _change("queue.requeue", "Q", "retry: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
     _change("queue.move", "M", "move waiting messages to another queue", _moved_message, argument="to queue", warning=_waiting_warning),
     _change("agent.drain", "C", "drain: keep running workers, accept no new ones", _agent_message, when=_has_requested_status("running")),
+    _change("agent.evacuate", "M", "drain, and move the work to other agents", _evacuated_message, when=_has_requested_status("running", "paused")),
     _change("agent.resume", "C", "resume: accept new workers again", _agent_message, when=_has_requested_status("paused", "stopped")),
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
     _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message),

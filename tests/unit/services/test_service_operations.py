@@ -37,6 +37,7 @@ CASES = {
     "rename network": ("shop", "store", "undo"),
     "copy network": ("shop", "shop2", "undo"),
     "agent drain": ("h1", "", "resume"),
+    "agent drain --move": ("h1", "", "resume"),
     "agent resume": ("h1", "", "drain"),
     "agent stop": ("h1", "", "resume"),
     "kill": ("h1.orders.parse.worker.1", "", ""),

@@ -1,0 +1,38 @@
+"""Which deployments the scheduler may move only to balance the load."""
+
+from __future__ import annotations
+
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.planning.desired_concurrency import is_serial
+from flowctl.planning.moving.layout import Layout
+
+_FILE_VARIABLES = frozenset({"SQLITE_FILE", "CSV_FILE", "JSONL_FILE"})
+"""With these, processors of the library keep their data in a file of the host."""
+
+
+def networks_with_files(agent: Agent) -> set[str]:
+    """Return the networks whose tasks have written into a lasting folder or a checkout on the host of an agent."""
+    written = {copy.network for copy in agent.resources.written_copies}
+    return written.union(agent.resources.networks_with_files)
+
+
+def movable_on(layout: Layout, agent: Agent) -> list[Deployment]:
+    """Return the deployments of an agent that would compute the same on another one."""
+    bound = networks_with_files(agent)
+    return [
+        deployment
+        for deployment in layout.on_agent[agent.name]
+        if not deployment.pinned
+        and deployment.network not in bound
+        and layout.fleet.strategies.get(deployment.network, "balanced").lower() == "balanced"
+        and not _belongs_to_host(layout.processor(deployment).spec)
+    ]
+
+
+def _belongs_to_host(spec: ProcessorSpec) -> bool:
+    source = spec.source
+    is_in_place = source.kind in (SourceKind.PATH, SourceKind.COMMAND) and bool(source.path)
+    has_only_instance = ":" in source.module and is_serial(spec)
+    has_file = not _FILE_VARIABLES.isdisjoint(spec.env)
+    return bool(spec.host) or is_in_place or has_only_instance or has_file

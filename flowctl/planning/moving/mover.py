@@ -1,0 +1,166 @@
+"""Adds the steps of moves to the usual plan. It remembers them for one term, and reads no clock."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Set
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cluster.placement import Fleet, PlacementStep
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import DeploymentStatus
+from flowctl.planning.cut_off import stalled_agents
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.planning.moving import move as one
+from flowctl.planning.moving.balance import Balance
+from flowctl.planning.moving.evacuation import Evacuation
+from flowctl.planning.moving.layout import Layout
+from flowctl.planning.moving.move import Goal, Move
+from flowctl.planning.moving.running_moves import RunningMoves
+from flowctl.planning.moving.targets import Targets
+from flowctl.planning.placement import (
+    CallStrategy,
+    Key,
+    PlacementPlan,
+    plan,
+    without_extensions,
+)
+
+UsualPlanner = Callable[[Fleet, CallStrategy], PlacementPlan]
+
+
+class MovingPlan(Struct, frozen=True, kw_only=True):
+    """A plan, with what is to be reported about its moves."""
+
+    placement: PlacementPlan
+    begun: tuple[Move, ...]
+    staying: tuple[tuple[Deployment, str], ...]
+    """Deployments that cannot move, with the reasons; each appears once while it stays the same."""
+
+
+class Mover:
+    """Plans for one leader. Agents and processors must be unchanged for `delay` seconds before they are balanced."""
+
+    def __init__(
+        self, delay: float, usual: UsualPlanner = plan, extension: CallStrategy = without_extensions
+    ) -> None:
+        self.moves = RunningMoves()
+        self._delay = delay
+        self._usual = usual
+        self._extension = extension
+        self._targets = Targets(delay)
+        self._goals: dict[Key, tuple[Goal, float]] = {}
+        """The goal of each processor, and since when it has that."""
+        self._reported: set[tuple[str, ...]] = set()
+
+    def plan(self, fleet: Fleet, now: float, cut_off: Set[str] = frozenset()) -> MovingPlan:
+        """Return the next steps; `cut_off` are the agents that lose their work because they cannot do it."""
+        layout = Layout(fleet)
+        self._targets.update(layout, now, stalled=stalled_agents(fleet), cut_off=cut_off)
+        self._follow_goals(layout, now)
+        usual = self._plan_usual(layout)
+        changing = {_owner(step) for step in usual.steps} | self.moves.keys()
+        staying: list[tuple[Deployment, str]] = []
+        steps = [*one.resume_standbys(layout, changing), *self._continue(layout, now, staying)]
+        # Other steps change the load and the free room; the next run follows at once.
+        begun = () if usual.steps or steps else tuple(self._begin(layout, now, staying))
+        steps += [move.arrival for move in begun]
+        placement = replace(usual, steps=(*usual.steps, *steps))
+        return MovingPlan(placement=placement, begun=begun, staying=tuple(staying))
+
+    def _follow_goals(self, layout: Layout, now: float) -> None:
+        before, self._goals = self._goals, {}
+        for key, processor in layout.processors.items():
+            goal, known = one.goal_of(processor), before.get(key)
+            self._goals[key] = known if known and known[0] == goal else (goal, now)
+
+    def _plan_usual(self, layout: Layout) -> PlacementPlan:
+        """Return the plan that leaves the surplus of moves alone; a move that it would change is given up."""
+        for key, move in list(self.moves.items()):
+            if one.find_target(layout, move) is None:
+                del self.moves[key]
+        while True:
+            usual = self._usual(self._with_surplus(layout.fleet), self._extension)
+            disturbed = self.moves.keys() & {_owner(step) for step in usual.steps}
+            if not disturbed:
+                break
+            for key in disturbed:
+                del self.moves[key]
+        self._targets.record_scaling(
+            step.agent for step in usual.steps if layout.processors[_owner(step)].spec.scale
+        )
+        return usual
+
+    def _with_surplus(self, fleet: Fleet) -> Fleet:
+        def raised(processor: Processor) -> Processor:
+            move = self.moves.get((processor.network, processor.name))
+            if move is None:
+                return processor
+            concurrency = target_concurrency(processor) + move.concurrency
+            spec = replace(processor.spec, concurrency=concurrency, scale=None)
+            return replace(processor, spec=spec)
+
+        if not self.moves:
+            return fleet
+        return replace(fleet, processors=tuple(map(raised, fleet.processors)))
+
+    def _continue(
+        self, layout: Layout, now: float, staying: list[tuple[Deployment, str]]
+    ) -> Iterator[PlacementStep]:
+        """Yield the steps that finish or undo moves, and add the sources of failed ones to `staying`."""
+        for move in list(self.moves.values()):
+            target = one.find_target(layout, move)
+            assert target is not None
+            is_open = target.agent in self._targets.open
+            if is_open and one.can_finish(layout, move, target):
+                yield one.reduce(move.source, move.concurrency)
+                continue
+            if reason := one.why_failed(layout, move, target, now):
+                self._targets.record_failure(layout, move, reason)
+                staying.append((move.source, reason))
+            if reason or not is_open:
+                del self.moves[move.key]
+                yield one.reduce(target, move.concurrency)
+
+    def _begin(
+        self, layout: Layout, now: float, staying: list[tuple[Deployment, str]]
+    ) -> Iterator[Move]:
+        """Yield new moves, and add the deployments that stay on drained agents to `staying`."""
+        evacuation = Evacuation(layout, self._targets, self.moves, self._extension)
+        leaving = list(evacuation.begin_moves(now))
+        staying += self._news(layout, evacuation.staying)
+        yield from leaving
+        if not leaving and len(self._targets.open) > 1:
+            balance = Balance(
+                layout, self._targets, self.moves, lambda key: self._is_steady(layout, key, now)
+            )
+            yield from balance.begin_moves(now)
+
+    def _news(
+        self, layout: Layout, staying: list[tuple[Deployment, str]]
+    ) -> list[tuple[Deployment, str]]:
+        """Return those that were not reported since the last request to their agent."""
+        found: dict[tuple[str, ...], tuple[Deployment, str]] = {
+            (layout.agents[item.agent].receipt, item.id, reason): (item, reason)
+            for item, reason in staying
+        }
+        before, self._reported = self._reported, set(found)
+        return [entry for identity, entry in found.items() if identity not in before]
+
+    def _is_steady(self, layout: Layout, key: Key, now: float) -> bool:
+        """Return whether a processor serves as desired, and nothing else changes it."""
+        processor, deployments = layout.processors[key], layout.active[key]
+        if processor.rollout or key in layout.ending or now - self._goals[key][1] < self._delay:
+            return False
+        if sum(item.concurrency for item in deployments) != target_concurrency(processor):
+            return False
+        return all(
+            item.status is DeploymentStatus.RUNNING and layout.is_ready(item)
+            for item in deployments
+        )
+
+
+def _owner(step: PlacementStep) -> Key:
+    return step.network, step.processor

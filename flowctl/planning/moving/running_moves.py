@@ -1,0 +1,26 @@
+"""The moves in progress, and the limits that keep them gradual."""
+
+from __future__ import annotations
+
+from flowctl.model.cluster.fleet import Agent
+from flowctl.planning.moving.move import Move
+from flowctl.planning.placement import Key
+
+MOST_MOVES = 64
+_MOST_ARRIVALS = 4
+"""Moves to one agent at the same time; one more for each `_SLOTS_PER_ARRIVAL` of its slots."""
+_SLOTS_PER_ARRIVAL = 16
+
+
+class RunningMoves(dict[Key, Move]):
+    """At most one move for each processor, by its key."""
+
+    @property
+    def is_full(self) -> bool:
+        """Whether no further move may begin."""
+        return len(self) >= MOST_MOVES
+
+    def admits(self, agent: Agent) -> bool:
+        """Return whether another move to an agent may begin."""
+        arrivals = sum(move.arrival.agent == agent.name for move in self.values())
+        return not self.is_full and arrivals < _MOST_ARRIVALS + agent.slots // _SLOTS_PER_ARRIVAL

@@ -1,0 +1,75 @@
+"""The progress of `agent drain --move`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.states import Desired
+from flowctl.planning import findings
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.planning.moving.evacuation import STAYS, is_evacuated
+from flowctl.planning.moving.layout import Layout, owner_of
+from flowctl.planning.moving.movable import networks_with_files
+from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.control import Control
+from flowctl.services.waiting import GRACE, ConditionState
+from flowctl.text.formatting import first_of, plural
+
+_CLOCK_ERROR = timedelta(seconds=5)
+"""By so much the time of an event may be earlier than that of the request that caused it."""
+_MOST_EVENTS = 10_000
+
+
+def describe_left_files(control: Control, agent: Agent) -> str:
+    """Return a warning if tasks that are to leave an agent have files on its host; else an empty text."""
+    present = {item.network for item in control.store.fleet.deployments(agent=agent.name)}
+    if networks := sorted(present & networks_with_files(agent)):
+        return f"tasks of {first_of(networks)} keep files on {agent.name}; other hosts do not see these"
+    return ""
+
+
+def check_empty(control: Control, name: str) -> ConditionState:
+    """Return whether an agent has no deployments any more, or what they wait for."""
+    agent, left = fleet.agent(control, name), control.store.fleet.deployments(agent=name)
+    if not left:
+        return ConditionState(True, f"agent {name} is empty")
+    sentence = f"agent {name} has {plural(len(left), 'deployment')} left"
+    if not is_evacuated(agent):
+        remedy = f"flowctl agent drain {name} --move"
+        return ConditionState(False, f"{sentence}: its drain was cancelled", remedy, 0.0)
+    if fleet.leader(control) is None:
+        missing = findings.NO_SCHEDULER
+        return ConditionState(False, f"{sentence}; {missing.text}", missing.remedy, 4 * GRACE)
+    if any(item.requested_status is Desired.REMOVED for item in left):
+        calls = running_calls.describe_ending(control, name)
+        return ConditionState(False, f"{sentence}; {calls}" if calls else sentence)
+    if reasons := _why_all_stay(control, agent, left):
+        remedy = f"make room or change the recipe; `flowctl agent stop {name}` ends them"
+        return ConditionState(False, f"{sentence}: {first_of(reasons)}", remedy, GRACE)
+    return ConditionState(False, sentence)
+
+
+def _why_all_stay(control: Control, agent: Agent, left: Sequence[Deployment]) -> list[str]:
+    """Return why the scheduler could not move each of these deployments; nothing while one may still move."""
+    since = agent.updated_at - _CLOCK_ERROR
+    events = control.store.events.list(
+        kind="deployment", action=STAYS, since=since, newest=True, limit=_MOST_EVENTS
+    )
+    notes = {(event.network, event.object): event.note for event in events}
+    if any((item.network, item.name) not in notes for item in left):
+        return []
+    layout = Layout(control.store.fleet.snapshot())
+    if any(_is_changing(layout, item) for item in left):
+        return []
+    return [f"{item.network}/{item.name} stays {notes[item.network, item.name]}" for item in left]
+
+
+def _is_changing(layout: Layout, deployment: Deployment) -> bool:
+    """Return whether the processor of a deployment has the surplus of a move, or a worker that ends."""
+    key = owner_of(deployment)
+    if deployment.pinned or key not in layout.processors:
+        return False
+    deployed = sum(item.concurrency for item in layout.active[key])
+    return key in layout.ending or deployed > target_concurrency(layout.processors[key])
