@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import shlex
+from functools import partial
 from typing import Annotated
 
 import typer
 
 from flowctl import exit_codes
+from flowctl.cli.commands import host_install as install_command
 from flowctl.cli.commands import host_upgrade
 from flowctl.cli.commands.users import check_new
 from flowctl.cli.frame.completion import complete_host
@@ -16,31 +18,28 @@ from flowctl.cli.frame.host_commands import (
     Hosts,
     Key,
     Path,
-    deploy,
     find_targets,
     on_each,
     show_outcomes,
     start_progress,
 )
-from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
-from flowctl.model.synonyms import option
-from flowctl.planning.host_install import RequestedOptions, check_labels
 from flowctl.render.cluster.hosts import passwords
 from flowctl.services.access import contexts
-from flowctl.services.control import Control
 from flowctl.services.hosts import (
-    addresses,
+    dead_hosts,
     host_install,
     host_passwords,
+    host_records,
+    host_removal,
 )
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
+from flowctl.services.hosts.host_install import HostOutcome, Report
 
 app = command_app(group=True)
 
@@ -48,62 +47,12 @@ AllHosts = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[HOST]...",
-        help="All hosts that use the passwords (default: all that were installed from here).",
+        help="All hosts that use the passwords (default: all of the cluster).",
         autocompletion=complete_host,
     ),
 ]
-Python = Annotated[
-    str, typer.Option("--python", help="Python interpreter on the host, 3.11 or newer.")
-]
 
-
-@app.command(
-    name="install",
-    epilog=(
-        "flowctl host install host1 host2\n"
-        "flowctl host install admin@host3:2222 --slots 8 --label zone=a"
-    ),
-)
-def install(
-    ctx: typer.Context,
-    hosts: Hosts,
-    slots: Annotated[
-        int | None,
-        typer.Option(
-            *option("slots"), min=0, help="Slots (executors) of the agent; 0: one per core."
-        ),
-    ] = None,
-    label: Annotated[
-        list[str] | None,
-        typer.Option("--label", metavar="KEY=VALUE", help="Label of the agent (repeatable)."),
-    ] = None,
-    scheduler: Annotated[
-        bool | None,
-        typer.Option("--scheduler/--no-scheduler", help="Run a scheduler on the host, too."),
-    ] = None,
-    key: Key = "",
-    path: Path = "",
-    python: Python = "",
-) -> None:
-    """Install flowctl on hosts and start an agent on each, or update an existing installation.
-
-    A host needs python3 and must accept your SSH key. Omitted options keep their current values.
-    """
-    labels = tuple(label) if label else None
-    check_labels(labels or ())
-    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        def one(host: HostAddress, report: Report) -> HostOutcome:
-            return host_install.install(control, host, requested, wheels, report)
-
-        return on_each(targets, one, progress)
-
-    deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
-
-
+app.command(name="install", epilog=install_command.EXAMPLES)(install_command.install)
 app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
 
 
@@ -114,7 +63,7 @@ def status(
         list[str] | None,
         typer.Argument(
             metavar="[HOST]...",
-            help="Hosts or @GROUPs to check (default: all that were installed from here).",
+            help="Hosts or @GROUPs to check (default: all of the cluster).",
             autocompletion=complete_host,
         ),
     ] = None,
@@ -123,13 +72,13 @@ def status(
 ) -> None:
     """Show the state of flowctl on hosts."""
     session = session_of(ctx)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = find_targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
         with start_progress(session, targets) as progress:
             found = on_each(
                 targets, lambda host, report: host_install.status(control, host, report), progress
             )
+        found = host_records.after_status(control, targets, found)
     show_outcomes(session, found)
 
 
@@ -171,9 +120,8 @@ def passwd(
     """
     session = session_of(ctx)
     check_new(out)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = find_targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
         change = host_passwords.PasswordChange(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
@@ -216,12 +164,17 @@ def _report_passwords(
         raise typer.Exit(exit_codes.PARTIAL)
 
 
-@app.command(name="remove", epilog="flowctl host remove host2 --purge")
+@app.command(
+    name="remove", epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force"
+)
 def remove(
     ctx: typer.Context,
     hosts: Hosts,
     purge: Annotated[
         bool, typer.Option("--purge", help="Delete logs, environments and the files of tasks, too.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Forget hosts that are dead, or have no installation.")
     ] = False,
     key: Key = "",
     path: Path = "",
@@ -236,12 +189,11 @@ def remove(
         targets = find_targets(control, hosts, {"key": key, "path": path})
         names = ", ".join(target.name for target in targets)
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
+
+        def one(host: HostAddress, report: Report) -> HostOutcome:
+            uninstall = partial(host_removal.remove, control, host, report, purge=purge)
+            return dead_hosts.remove_or_forget(control, host, uninstall, force=force)
+
         with start_progress(session, targets) as progress:
-            found = on_each(
-                targets,
-                lambda host, report: host_install.remove(control, host, report, purge=purge),
-                progress,
-            )
-    gone = [outcome.host for outcome in found if outcome.error is None]
-    addresses.note(session.settings, (), gone=gone)
+            found = on_each(targets, one, progress)
     show_outcomes(session, found)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from flowctl.model.cluster.fleet import Agent, Deployment
-from flowctl.model.states import Desired
+from flowctl.model.states import Desired, WorkerStatus
 from flowctl.planning import findings
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.planning.moving.evacuation import STAYS, is_evacuated
@@ -43,12 +43,17 @@ def check_empty(control: Control, name: str) -> ConditionState:
         missing = findings.NO_SCHEDULER
         return ConditionState(False, f"{sentence}; {missing.text}", missing.remedy, 4 * GRACE)
     if any(item.requested_status is Desired.REMOVED for item in left):
-        calls = running_calls.describe_ending(control, name)
-        return ConditionState(False, f"{sentence}; {calls}" if calls else sentence)
+        return ConditionState(False, sentence + _awaited_calls(control, name))
     if reasons := _why_all_stay(control, agent, left):
         remedy = f"make room or change the recipe; `flowctl agent stop {name}` ends them"
         return ConditionState(False, f"{sentence}: {first_of(reasons)}", remedy, GRACE)
     return ConditionState(False, sentence)
+
+
+def _awaited_calls(control: Control, agent: str) -> str:
+    workers = control.store.fleet.workers(agent=agent)
+    ending = [item for item in workers if item.status is WorkerStatus.DRAINING and item.busy]
+    return f"; {running_calls.of_draining_workers(control, ending)}" if ending else ""
 
 
 def _why_all_stay(control: Control, agent: Agent, left: Sequence[Deployment]) -> list[str]:
