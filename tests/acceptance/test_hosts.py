@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from flowctl import __version__
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import sshd
@@ -93,6 +94,31 @@ def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.Completed
     )  # fmt: skip
 
 
+def check_colleague(cluster: Cluster, server: SshServer, tmp_path: Path) -> None:
+    """Check a user with another machine, and with other URLs for the same servers, as through a tunnel."""
+    state = cluster.env["FLOWCTL_STATE"].replace("@127.0.0.1", "@localhost")
+    assert state != cluster.env["FLOWCTL_STATE"]
+    own = {"FLOWCTL_HOME": str(tmp_path / "colleague"), "FLOWCTL_STATE": state, "PYTHONPATH": ""}
+    order = (tmp_path / "there/order.json").read_text()
+
+    def run(*words: str) -> dict[str, str]:
+        done = subprocess.run(
+            [sys.executable, "-m", "flowctl", "host", *words, "-o", "json"],
+            cwd=tmp_path / "new", env=cluster.env | own,
+            capture_output=True, text=True, timeout=TIMEOUT, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stderr
+        (item,) = json.loads(done.stdout)["items"]
+        return dict(item)
+
+    assert run("status", "@place=far", "--key", str(server.key))["scheduler"] in (
+        "leader",
+        "standby",
+    )
+    assert run("upgrade", "@all")["done"] == "unchanged"
+    assert (tmp_path / "there/order.json").read_text() == order
+
+
 def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     server: SshServer, cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -154,8 +180,12 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
         assert after.pid != agent.pid
         assert control.store.fleet.workers()[0].pid not in (0, worker.pid)
     assert cluster.flowctl("-n", "far", "call", "sum.up", "1") == "1001\n"
+    (serving,) = cluster.json("ls", "workers")["items"]  # type: ignore[index]
+    assert serving["release"] == __version__
     (shown,) = cluster.json("host", "status")["items"]  # type: ignore[index]
     assert (shown["done"], shown["status"]) == ("runs", "running")
+
+    check_colleague(cluster, server, tmp_path)
 
     # What somebody else put there stays; of ours nothing does.
     (place / "notes.txt").write_text("mine")

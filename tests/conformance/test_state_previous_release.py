@@ -357,7 +357,9 @@ def test_its_workers_and_its_leader_are_known_by_their_missing_release(
     confirm_old = (
         f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})"
     )
-    same = Confirmation(worker=WORKER, pid=7, network="shop", deployment="parse@h1", position=1)
+    same = Confirmation(
+        worker=WORKER, pid=7, network="shop", deployment="parse@h1", position=1, release=__version__
+    )
     old(confirm_old)
     assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
     store.worker_reports.confirm(same, HOUR)

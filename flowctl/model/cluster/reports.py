@@ -75,6 +75,8 @@ class Confirmation(Struct, frozen=True, kw_only=True):
     """The name of the deployment."""
     position: int
     """The position in the order of cancellations."""
+    release: str = ""
+    """The release of flowctl that the process runs."""
 
 
 class Fire(Struct, frozen=True, kw_only=True):

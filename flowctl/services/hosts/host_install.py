@@ -297,8 +297,10 @@ def check_installed(host: HostAddress, found: HostFacts) -> None:
         )
 
 
-def check_same(settings: Settings, host: HostAddress, found: HostFacts) -> None:
+def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFacts) -> None:
     """Check that a host has an installation for this cluster.
+
+    If this user has other URLs, as through an SSH tunnel, its agent must be the one in the database.
 
     Raises:
         NotFound: it has none.
@@ -310,9 +312,13 @@ def check_same(settings: Settings, host: HostAddress, found: HostFacts) -> None:
             f"{host.name}:{found.path}",
             remedy=f"flowctl host install {host.address}",
         )
-    if found.order.cluster != host_install.cluster(settings.state, settings.broker):
+    if found.order.cluster == host_install.cluster(control.settings.state, control.settings.broker):
+        return
+    there = look(shell, f"{found.path}/{host_install.CURRENT}")
+    agent = control.store.hosts.agents().get(there.agent)
+    if not there.pid or agent is None or agent.pid != there.pid:
         raise Refused(
-            "it belongs to another cluster, or uses other URLs for this one",
+            "it belongs to another cluster, or uses other URLs for this one while its agent does not run",
             remedy=f"select its --context, or move it to this one: flowctl host install {host.address}",
         )
 

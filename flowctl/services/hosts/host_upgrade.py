@@ -139,8 +139,7 @@ class Upgrade:
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
         with connect(host, self._reporter(host)) as shell:
             found = host_install.examine(shell, host)
-            settings = self._control.settings
-            host_install.check_same(settings, host, found)
+            host_install.check_same(self._control, shell, host, found)
             has_scheduler = bool(found.order and found.order.scheduler)
             obstacle = self._find_obstacle(shell, host, found, schema)
             release = host_install.prepare(shell, found, host, self._sent)

@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterable
 from datetime import timedelta
 from typing import Any
 
-import flowctl
 from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.networks.flow import Plug
@@ -36,7 +35,7 @@ class WorkerReports(Repository):
 
     @telemetry_writing
     def confirm(self, confirmation: Confirmation, seconds: float) -> None:
-        """Record the last cancellation that a worker has confirmed, and the release of this process.
+        """Record the last cancellation that a worker has confirmed, and its release.
 
         The worker counts as running for so many seconds, unless its agent reports its end.
         """
@@ -45,7 +44,7 @@ class WorkerReports(Repository):
             confirmation,
             last_cancellation=confirmation.position,
             expires_at=until,
-            release=flowctl.__version__,
+            release=confirmation.release,
             release_expires_at=until,
         )
 

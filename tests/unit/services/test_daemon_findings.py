@@ -90,7 +90,14 @@ def test_a_worker_that_is_older_than_its_agent_is_named(control: Control) -> Non
     )  # fmt: skip
     store.fleet.beat_worker(beat)
     assert sentences(control, "versions") == [], "it has not reported yet"
-    process = Confirmation(worker=WORKER, pid=9, network="shop", deployment="d", position=0)
+    process = Confirmation(
+        worker=WORKER,
+        pid=9,
+        network="shop",
+        deployment="d",
+        position=0,
+        release=flowctl.__version__,
+    )
     store.worker_reports.confirm(process, 60)
     assert column(control, "worker", "release") == [flowctl.__version__]
     text = f"1 worker with an older release ({flowctl.__version__}) than the agent: {WORKER}"
