@@ -40,10 +40,12 @@ plugs:
   - first.count -> second.count
 """
 _FUNCTION = """
-import os
+import os, time
 def count(text):
     with open(os.environ["RUNS"], "a") as runs:
         runs.write(text + "\\n")
+    while text == "long" and not os.path.exists(os.environ["RUNS"] + ".open"):
+        time.sleep(0.05)
     return text + "+"
 """
 _SENDER = """

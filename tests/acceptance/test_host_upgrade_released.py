@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -85,6 +87,21 @@ def add_extension(hosts: RemoteHosts) -> None:
         file.write_text(text)
 
 
+def interrupt_during_long_call(cluster: Cluster, hosts: RemoteHosts) -> None:
+    """End an upgrade while it waits for a call on `h2`, which then completes."""
+    call_id = cluster.flowctl("send", "far/second.count", '"long"').strip()
+    until(lambda: "long" in hosts.runs.read_text().split(), "the long call runs")
+    command = [sys.executable, "-m", "flowctl", "host", "upgrade"]
+    with subprocess.Popen(command, env=cluster.env, stderr=subprocess.PIPE, text=True) as upgrade:
+        assert upgrade.stderr is not None
+        assert any(call_id[:6] in line for line in upgrade.stderr)
+        import time; time.sleep(40); assert upgrade.poll() is None  # TEMP
+        upgrade.kill()
+    Path(f"{hosts.runs}.open").touch()
+    assert cluster.flowctl("result", call_id, "--wait").strip().strip('"') == "long+"
+    assert hosts.runs.read_text().split().count("long") == 1
+
+
 def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
     hosts: RemoteHosts,
     released: Path,
@@ -124,8 +141,9 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             load.flows()
 
             add_extension(hosts)
+            interrupt_during_long_call(cluster, hosts)
             done = cluster.invoke("host", "upgrade", "-o", "json")
-            assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
+            assert outcomes(done, "said")["h1"] == "1 worker replaced", done.stderr
             assert done.returncode == 0
             releases = outcomes(done, "release")
             assert not store.upgrades.has_older_processes()
