@@ -95,7 +95,6 @@ def interrupt_during_long_call(cluster: Cluster, hosts: RemoteHosts) -> None:
     with subprocess.Popen(command, env=cluster.env, stderr=subprocess.PIPE, text=True) as upgrade:
         assert upgrade.stderr is not None
         assert any(call_id[:6] in line for line in upgrade.stderr)
-        import time; time.sleep(40); assert upgrade.poll() is None  # TEMP
         upgrade.kill()
     Path(f"{hosts.runs}.open").touch()
     assert cluster.flowctl("result", call_id, "--wait").strip().strip('"') == "long+"

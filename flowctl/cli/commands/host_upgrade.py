@@ -6,16 +6,16 @@ from typing import Annotated
 
 import typer
 
+from flowctl.cli.frame import host_commands
 from flowctl.cli.frame.completion import complete_host
-from flowctl.cli.frame.host_commands import Key, Path, deploy
-from flowctl.cli.frame.host_progress import HostProgress
+from flowctl.cli.frame.host_commands import Key, Path
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.services.control import Control
-from flowctl.services.hosts import host_upgrade
-from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, WheelSet
+from flowctl.services.hosts import host_records
+from flowctl.services.hosts.host_install import WheelSet
+from flowctl.services.hosts.host_upgrade import Upgrade
 from flowctl.services.maintenance import database
 
 EXAMPLES = "flowctl host upgrade\nflowctl host upgrade host1 host2"
@@ -41,19 +41,19 @@ def upgrade(
     version returns to its earlier one, unless a migration excludes that, and the remaining hosts keep theirs.
     """
     session = session_of(ctx)
-    _confirm_migration(session, yes=yes)
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        return host_upgrade.Upgrade(control, wheels, progress.report).run(targets, progress.end)
-
-    deploy(ctx, hosts or ["@all"], {"key": key, "path": path}, work, allow_older=True)
-
-
-def _confirm_migration(session: Session, *, yes: bool) -> None:
     with session.control(allow_older=True) as control:
-        found, required = database.schema_versions(control)
+        targets = host_commands.find_targets(control, hosts or ["@all"], {"key": key, "path": path})
+        host_commands.check_owner(control)
+        _confirm_migration(session, control, yes=yes)
+        wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
+        with host_commands.start_progress(session, targets) as progress:
+            found = Upgrade(control, wheels, progress.report).run(targets, progress.end)
+        found = host_records.with_schedulers(control, found)
+    host_commands.show_outcomes(session, found)
+
+
+def _confirm_migration(session: Session, control: Control, *, yes: bool) -> None:
+    found, required = database.schema_versions(control)
     if found < required:
         print_message(session.flags, database.CLIENTS_FIRST)
         session.confirm(

@@ -12,7 +12,7 @@ from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_host
 from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.output import print_message, show_table
-from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.session import Session
 from flowctl.clock import SystemClock
 from flowctl.config.paths import expand
 from flowctl.errors import Refused
@@ -24,13 +24,10 @@ from flowctl.services.hosts import (
     host_groups,
     host_install,
     host_passwords,
-    host_records,
 )
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
+from flowctl.services.hosts.host_install import HostOutcome, Report
 
-_Work = Callable[[Control, list[HostAddress], WheelSet, HostProgress], list[HostOutcome]]
-"""An operation on the given hosts."""
 Hosts = Annotated[
     list[str],
     typer.Argument(
@@ -49,29 +46,14 @@ Path = Annotated[
 ]
 
 
-def deploy(
-    ctx: typer.Context,
-    words: list[str],
-    how: dict[str, str],
-    work: _Work,
-    *,
-    allow_older: bool = False,
-) -> None:
-    """Install or upgrade hosts, and record their addresses."""
-    session = session_of(ctx)
-    with session.control(allow_newer=True, allow_older=allow_older) as control:
-        targets = find_targets(control, words, how)
-        check_cluster(control, targets)
-        wheels = WheelSet(secret_keys=secret_keys(session, control))
-        with start_progress(session, targets) as progress:
-            found = work(control, targets, wheels, progress)
-        found = host_records.with_schedulers(control, found)
-    show_outcomes(session, found)
-
-
 def check_cluster(control: Control, targets: list[HostAddress]) -> None:
     """Check that this user may install hosts, and has URLs that they can use."""
     host_install.check_shared(control.settings, targets)
+    check_owner(control)
+
+
+def check_owner(control: Control) -> None:
+    """Check that this user may change hosts, and that no change of passwords is under way."""
     control.may_write()
     host_passwords.check_complete(control.settings)
     if own := accounts.current(control):
