@@ -13,7 +13,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference simulate chaos faults screens versions clean
-.PHONY: .quick-servers .oldest-tests .slow-tests
+.PHONY: .quick-servers .oldest-tests .hosts-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -68,16 +68,23 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/mypy
 
 PART := slow oldest
+PARALLEL_PARTS = $(filter-out oldest hosts,$(PART))
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
-	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
+	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
 
 OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)
 .oldest-tests: $(VENV)-lowest/.installed
 	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit $(OLDEST_COCKPIT)
 
+# In one process, because these tests measure times.
+.hosts-tests:
+	@sh .ci/servers hosts
+	$(PY) -m tests.bare_hosts.downloads
+	$(PY) -m pytest -v -s tests/bare_hosts
+
 .slow-tests:
 	@sh .ci/servers slow || true
-	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(filter-out oldest,$(PART)))
+	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS))
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.

@@ -121,3 +121,7 @@ def _run(*words: str, folder: Path | None = None) -> str:
     done = subprocess.run(words, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{' '.join(words)}: {done.stdout[-2000:]}{done.stderr[-2000:]}"
     return done.stdout
+
+
+if __name__ == "__main__":
+    print(f"The hosts get their packages from {system()} and {wheels()}.")

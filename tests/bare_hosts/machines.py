@@ -95,6 +95,7 @@ class Site:
         self.shared = self.engine.folder / "shared"
         """A folder that has the same path on the administrator's machine."""
         self.shared.mkdir()
+        self.hosts: list[str] = []
         self.engine.run("import", "--quiet", str(self._system / "root.tar"), _IMAGE)
         self.engine.run(
             "network", "create", "--internal", "--disable-dns", "--subnet", f"{_SUBNET}.0/24", _NETWORK
@@ -114,6 +115,7 @@ class Site:
                 "--volume", f"{self._wheels}:/mnt/wheels:ro",
                 _IMAGE, "sh", "-ec", _BOOT,
             )  # fmt: skip
+            self.hosts.append(name)
             self.power_on(name)
             host_key = self.sh(name, _PREPARE_HOST, self._public_key)
             known = f"{name},{address(name)} {host_key}"
@@ -145,6 +147,7 @@ class Site:
     def remove(self, *names: str) -> None:
         """Destroy hosts at once; `start` makes fresh ones with their names."""
         self.engine.run("rm", "--force", "--time", "0", *names)
+        self.hosts = [name for name in self.hosts if name not in names]
 
     def command(
         self, name: str, *words: str, env: Mapping[str, str] | None = None, folder: Path | str = "/"

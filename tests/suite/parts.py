@@ -33,15 +33,22 @@ SLOW_PARTS = {
     "long": "the other tests that take long or need a further program",
 }
 """In the order in which they run: short tests come last, so that parallel processes end together."""
+ON_REQUEST = "hosts"
+"""Clusters on bare hosts in containers. They take too long for `slow`, and need an idle machine."""
 QUICK_LIMIT = 120
 """Seconds after which a quick test fails; `timeout` in pyproject.toml applies to the others."""
 
 _BY_FIXTURE = {"engine": "containers", "rabbit_server": "outages", "postgres_server": "outages"}
-_BY_FOLDER = {"chaos": "kills", "acceptance": "daemons", "integration": "daemons"}
+_BY_FOLDER = {
+    "bare_hosts": ON_REQUEST,
+    "chaos": "kills",
+    "acceptance": "daemons",
+    "integration": "daemons",
+}
 _SERVER_FIXTURES = {"shared_rabbit", "shared_postgres"}
 _SERVER_PARAMETERS = ("rabbit", "postgres", "servers")
 """Values for which a fixture requests a server while it runs."""
-_ORDER = (*SLOW_PARTS, QUICK)
+_ORDER = (ON_REQUEST, *SLOW_PARTS, QUICK)
 _TESTS = Path(__file__).parents[1]
 
 
@@ -49,8 +56,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--part",
         action="append",
-        choices=(QUICK, "slow", *SLOW_PARTS),
-        help="run only this part of the tests; slow is all but quick; can be repeated",
+        choices=(QUICK, "slow", *SLOW_PARTS, ON_REQUEST),
+        help="run only this part of the tests; slow is all but quick and hosts; can be repeated",
     )
 
 

@@ -1,0 +1,22 @@
+"""Each file of these tests has hosts of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from tests.bare_hosts.administrator import Administrator
+from tests.bare_hosts.machines import Site
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[Site]:
+    with closing(Site()) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def admin(site: Site) -> Administrator:
+    return Administrator(site)

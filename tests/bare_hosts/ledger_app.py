@@ -1,0 +1,70 @@
+"""Two tasks that note each of their runs on their host, and their sender.
+
+It is copied to a project of its own, and also runs with the previous release.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+import time
+from pathlib import Path
+
+from flowctl import App
+
+LEDGER = "/var/tmp/ledger"
+CONCURRENCY = 3
+_LARGE = 2_000_000
+_SENDS = 6
+"""Those of one process of the sender; it pauses half a second after each."""
+
+app = App("ledger")
+
+
+def text_of(number: int) -> str:
+    """Return the input of a call; every fifth is a large value."""
+    text = f"{number} "
+    return text.ljust(_LARGE, "x") if number % 5 == 0 else text
+
+
+def summary(text: str) -> str:
+    """Return the number, the length and the digest of a text."""
+    return f"{text.split()[0]} {len(text)} {hashlib.sha256(text.encode()).hexdigest()[:16]}"
+
+
+def _note(task: str, text: str) -> None:
+    with Path(LEDGER).open("a") as ledger:
+        ledger.write(f"{task} {summary(text)}\n")
+
+
+@app.task(processor="first")
+def extend(text: str) -> str:
+    _note("extend", text)
+    # Long enough that a shutdown or an upgrade meets running calls.
+    time.sleep(6 if int(text.split()[0]) % 8 == 0 else 0.1)
+    return text + "+"
+
+
+@app.task(processor="second")
+def measure(text: str) -> str:
+    _note("measure", text)
+    return summary(text)
+
+
+app.plug(extend, measure)
+app.processor("first", concurrency=CONCURRENCY)
+app.processor("second", concurrency=CONCURRENCY)
+
+
+def send(folder: Path) -> None:
+    """Send the next calls; `sends` gets a line for each, with its ID or its error."""
+    with (folder / "sends").open("a+", buffering=1) as sends:
+        sends.seek(0)
+        first = len(sends.readlines())
+        for number in range(first, first + _SENDS):
+            try:
+                sends.write(f"{number} accepted {extend.send(text_of(number)).id}\n")
+            except Exception as error:  # noqa: BLE001 - the test judges it
+                sends.write(f"{number} refused {error!r}\n")
+            time.sleep(0.5)
+    app.close()

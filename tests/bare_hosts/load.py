@@ -1,0 +1,133 @@
+"""Load on a cluster of bare hosts, from a sender that restarts every few seconds, and its check."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.bare_hosts import ledger_app
+from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show
+from tests.bare_hosts.ledger_app import LEDGER, summary, text_of
+from tests.bare_hosts.machines import ADMIN
+from tests.cluster import TIMEOUT, until
+
+APP = "ledger_app:app"
+EXECUTORS = 2 * ledger_app.CONCURRENCY
+_SENDER = """
+while [ ! -e "$1/stop" ]; do
+    python -c 'import ledger_app, pathlib, sys; ledger_app.send(pathlib.Path(sys.argv[1]))' "$1"
+    echo >> "$1/processes"
+done
+"""
+_RESULTS = """
+SELECT call.run_id, call.status, convert_from(result.body, 'UTF8')
+FROM call LEFT JOIN result ON result.call_id = call.id WHERE call.socket LIKE '%measure'
+"""
+
+
+class Load:
+    """The project of `ledger_app`, and all calls that were sent to it."""
+
+    def __init__(self, admin: Administrator) -> None:
+        self._admin = admin
+        self._site = admin.site
+        self._folder = self._site.shared / "load"
+        self._folder.mkdir()
+        for name in ("sends", "processes"):
+            (self._folder / name).touch()
+        self.project = self._site.shared / "ledger"
+        self.project.mkdir()
+        shutil.copy(Path(ledger_app.__file__), self.project)
+        self._first = 0
+
+    @contextmanager
+    def running(self, *, allows_refusals: bool = False) -> Iterator[None]:
+        """Send during a `with` block; then check that each call ran once, with the right values."""
+        self._first = len(self._sends(everything=True))
+        stop = self._folder / "stop"
+        stop.unlink(missing_ok=True)
+        (self._folder / "processes").write_text("")
+        words = ("sh", "-ec", _SENDER, "sh", str(self._folder))
+        command = self._site.command(ADMIN, *words, env=self._admin.env, folder=self.project)
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL) as self._sender:
+            try:
+                self.await_calls()
+                yield
+                self.await_calls()
+            finally:
+                stop.touch()
+                self._sender.wait(TIMEOUT)
+        assert self._sender.returncode == 0
+        self._check(allows_refusals=allows_refusals)
+
+    def await_calls(self) -> None:
+        """Wait until ten further calls have been accepted, and the last of them has a result."""
+        wanted = len(self._accepted()) + 10
+
+        def are_accepted() -> bool:
+            assert self._sender.poll() is None, "the sender has failed"
+            return len(self._accepted()) >= wanted
+
+        until(are_accepted, "calls are accepted", pause=1)
+        last = list(self._accepted().values())[-1]
+        until(lambda: last in self._finished(), "the last call has a result", pause=1)
+
+    def runs_on(self, host: str) -> list[str]:
+        """Return the lines of a host's ledger that belong to the latest `running`."""
+        lines = self._site.sh(host, f"[ ! -e {LEDGER} ] || cat {LEDGER}").splitlines()
+        return [line for line in lines if int(line.split()[1]) >= self._first]
+
+    def _check(self, *, allows_refusals: bool) -> None:
+        accepted = self._accepted()
+        refused = {
+            number: error for number, (how, error) in self._sends().items() if how == "refused"
+        }
+        until(lambda: set(accepted.values()) <= self._finished(), "all calls end", pause=2)
+        runs = Counter(line for host in self._site.hosts for line in self.runs_on(host))
+        repeated = sorted(line for line, count in runs.items() if count > 1)
+        processes = len((self._folder / "processes").read_text())
+        show(
+            f"{len(accepted)} calls from {processes} processes: "
+            f"{len(refused)} refused, {len(repeated)} repeated"
+        )
+        assert allows_refusals or refused == {}
+        assert repeated == []
+        # A send that failed may have arrived.
+        assert _runs_of(list(accepted)) <= set(runs) <= _runs_of([*accepted, *refused])
+        results = self._results()
+        for number, run_id in accepted.items():
+            assert results[run_id] == [("finished", f'"{summary(text_of(number) + "+")}"')]
+
+    def _sends(self, *, everything: bool = False) -> dict[int, tuple[str, str]]:
+        lines = (self._folder / "sends").read_text().split("\n")[:-1]
+        rows = [line.split(maxsplit=2) for line in lines[0 if everything else self._first :]]
+        return {int(number): (how, detail) for number, how, detail in rows}
+
+    def _accepted(self) -> dict[int, str]:
+        return {number: run for number, (how, run) in self._sends().items() if how == "accepted"}
+
+    def _finished(self) -> set[str]:
+        return {run for run, calls in self._results().items() if calls[0][0] == "finished"}
+
+    def _results(self) -> dict[str, list[tuple[str, str]]]:
+        """Return the status and the result of the calls of the second task, by run."""
+        query = 'cd /; runuser -u postgres -- psql --no-align --tuples-only flowctl -c "$1"'
+        found: dict[str, list[tuple[str, str]]] = {}
+        for line in self._site.sh(SERVERS_HOST, query, _RESULTS).splitlines():
+            run, status, body = line.split("|", 2)
+            found.setdefault(run, []).append((status, body))
+        return found
+
+
+def _runs_of(numbers: Sequence[int]) -> set[str]:
+    """Return the lines that calls leave in the ledgers."""
+    texts = map(text_of, numbers)
+    return {
+        line
+        for text in texts
+        for line in (f"extend {summary(text)}", f"measure {summary(text + '+')}")
+    }

@@ -1,0 +1,74 @@
+"""Three hosts that the previous release installed are upgraded under load, with one command."""
+
+from __future__ import annotations
+
+import tomllib
+from pathlib import Path
+
+from flowctl import __version__
+from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
+from tests.bare_hosts.load import APP, EXECUTORS, Load
+from tests.bare_hosts.machines import ADMIN, Site
+from tests.previous_release import PREVIOUS, PreviousRelease
+
+HOSTS = ("h1", "h2", "h3")
+AUTHORITY = "/etc/ssl/cluster.pem"
+_INSTALL_SERVERS = f"""
+from pathlib import Path
+from flowctl.services.hosts.ssh import reach
+from flowctl.services.servers import setup
+
+with reach("root@{SERVERS_HOST}", report=lambda line: None) as shell:
+    servers = setup.install(shell, setup.plan(shell, "{SERVERS_HOST}", {{}}))
+Path("{AUTHORITY}").write_text(servers.authority)
+print(*servers.urls("{AUTHORITY}"))
+"""
+
+
+def install_servers(site: Site) -> dict[str, str]:
+    """Return the variables for servers with an empty database; the command would migrate it."""
+    state, broker = site.sh(ADMIN, 'python -c "$1"', _INSTALL_SERVERS).split()
+    for host in HOSTS:
+        site.sh(ADMIN, f"scp -q {AUTHORITY} root@{host}:{AUTHORITY}")
+    return {"FLOWCTL_STATE": state, "FLOWCTL_BROKER": broker}
+
+
+def previous_flowctl(folder: Path) -> list[str]:
+    """Return the command of the previous release, with the requirements that its hosts install."""
+    release = PreviousRelease(folder)
+    (packages,) = folder.glob("lib/*/site-packages")
+    project = tomllib.loads((packages / "pyproject.toml").read_text())["project"]
+    lines = [f"Requires-Dist: {needed}" for needed in project["dependencies"]]
+    for extra in ("postgres", "s3", "uv"):
+        lines.append(f"Provides-Extra: {extra}")
+        for needed in project["optional-dependencies"][extra]:
+            lines.append(f'Requires-Dist: {needed}; extra == "{extra}"')
+    (metadata,) = packages.glob("*.dist-info/METADATA")
+    metadata.write_text(metadata.read_text() + "\n".join(lines) + "\n")
+    return [*release.python, "-m", "flowctl"]
+
+
+def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administrator) -> None:
+    site.start(*HOSTS)
+    admin.env |= install_servers(site)
+    old = previous_flowctl(site.shared / "previous")
+    admin.run("db", "migrate", program=old)
+    logins = [f"root@{host}" for host in HOSTS]
+    admin.run("host", "install", *logins, "--slots", "4", "--scheduler", program=old)
+    load = Load(admin)
+    admin.run("apply", APP, "--wait", program=old, folder=load.project)
+    assert PREVIOUS.version in site.sh("h2", "/opt/flowctl/current/bin/flowctl --version")
+
+    with load.running():
+        with timed(f"upgrade from {PREVIOUS.version}"):
+            admin.run("host", "upgrade", "-y")
+        releases = {
+            "agents": [agent["version"] for agent in admin.listing("agents")],
+            "schedulers": [scheduler["release"] for scheduler in admin.listing("schedulers")],
+            "workers": [worker["release"] for worker in admin.listing("workers")],
+        }
+        assert {kind: set(found) for kind, found in releases.items()} == {
+            kind: {__version__} for kind in releases
+        }
+        assert len(releases["agents"]) == len(releases["schedulers"]) == len(HOSTS)
+        admin.await_balance(HOSTS, EXECUTORS)
