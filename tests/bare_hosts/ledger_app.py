@@ -6,7 +6,6 @@ It is copied to a project of its own, and also runs with the previous release.
 from __future__ import annotations
 
 import hashlib
-import sys
 import time
 from pathlib import Path
 

@@ -32,7 +32,6 @@ _NOT_RUNNING = 255
 """The exit code of `podman exec` for a container that has ended."""
 _INSTALL = "sh .ci/servers hosts"
 _IMAGE = "localhost/bare-host"
-_NETWORK = "bare-hosts"
 _SUBNET = "10.231.43"
 _FIRST_ID = 1_000_000
 """The user and the group of this machine that are root on a host."""
@@ -96,9 +95,11 @@ class Site:
         """A folder that has the same path on the administrator's machine."""
         self.shared.mkdir()
         self.hosts: list[str] = []
+        # All podmans of a machine share the record of addresses, by the name of the network.
+        self._network = self.engine.folder.name
         self.engine.run("import", "--quiet", str(self._system / "root.tar"), _IMAGE)
         self.engine.run(
-            "network", "create", "--internal", "--disable-dns", "--subnet", f"{_SUBNET}.0/24", _NETWORK
+            "network", "create", "--internal", "--disable-dns", "--subnet", f"{_SUBNET}.0/24", self._network
         )  # fmt: skip
         self._start_admin()
         self._public_key = self.sh(ADMIN, _PREPARE_ADMIN)
@@ -198,6 +199,6 @@ class Site:
         # Fixed, as the others remember it across a reboot.
         hardware = f"02:00:00:00:00:{address(name).rpartition('.')[2]}"
         return [
-            "--name", name, "--hostname", name, "--network", _NETWORK, "--ip", address(name),
+            "--name", name, "--hostname", name, "--network", self._network, "--ip", address(name),
             "--mac-address", hardware, "--dns", "none", "--http-proxy=false", *names,
         ]  # fmt: skip

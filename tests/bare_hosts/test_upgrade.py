@@ -41,8 +41,8 @@ def previous_flowctl(folder: Path) -> list[str]:
     lines = [f"Requires-Dist: {needed}" for needed in project["dependencies"]]
     for extra in ("postgres", "s3", "uv"):
         lines.append(f"Provides-Extra: {extra}")
-        for needed in project["optional-dependencies"][extra]:
-            lines.append(f'Requires-Dist: {needed}; extra == "{extra}"')
+        optional = project["optional-dependencies"][extra]
+        lines += [f'Requires-Dist: {needed}; extra == "{extra}"' for needed in optional]
     (metadata,) = packages.glob("*.dist-info/METADATA")
     metadata.write_text(metadata.read_text() + "\n".join(lines) + "\n")
     return [*release.python, "-m", "flowctl"]

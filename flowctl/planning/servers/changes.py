@@ -112,7 +112,7 @@ def _check_intact(facts: ServersFacts) -> None:
     present = {
         "secrets": facts.is_begun,
         "data of Postgres": NAME in facts.clusters,
-        "package rabbitmq-server": "rabbitmq-server" in facts.packages,
+        "data of RabbitMQ": NODE in facts.nodes,
     }
     if missing := [what for what, is_present in present.items() if not is_present]:
         raise Refused(
@@ -137,6 +137,8 @@ def _foreign_servers(facts: ServersFacts) -> Iterator[str]:
 def _obstacles_to_beginning(facts: ServersFacts) -> Iterator[str]:
     for package in facts.packages:
         yield f"it already has the package {package}"
+    if facts.has_rabbitmq_settings:
+        yield "it already has files in /etc/rabbitmq"
     for port in _PORTS:
         if port in facts.ports:
             yield f"a program already listens on its port {port}"

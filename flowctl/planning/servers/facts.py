@@ -40,6 +40,7 @@ class ServersFacts(Struct, frozen=True, kw_only=True):
     """The names of the data directories of Postgres."""
     nodes: tuple[str, ...] = ()
     """Those of RabbitMQ."""
+    has_rabbitmq_settings: bool = False
     is_begun: bool = False
     """Whether flowctl has begun to install servers here."""
     is_complete: bool = False
@@ -69,6 +70,7 @@ def read_facts(output: str) -> ServersFacts:
         packages=tuple(values["package"]),
         clusters=tuple(values["cluster"]),
         nodes=tuple(values["node"]),
+        has_rabbitmq_settings=bool(values["rabbitmq"]),
         is_begun="secrets.json" in values["file"],
         is_complete="complete" in values["file"],
         is_renewing="renewing" in values["file"],

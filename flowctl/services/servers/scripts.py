@@ -77,6 +77,7 @@ dpkg-query -W -f '${{db:Status-Status}} ${{Package}}\\n' 'postgresql-[0-9]*' rab
 ls /var/lib/postgresql/*/*/PG_VERSION /etc/postgresql/*/*/postgresql.conf |
     awk -F/ '{{print $(NF-1)}}' | facts cluster
 ls -d /var/lib/rabbitmq/mnesia/*@*/ | awk -F/ '!/-plugins-expand/ {{print $(NF-1)}}' | facts node
+ls /etc/rabbitmq | facts rabbitmq
 ls {FOLDER} | facts file
 cat {FOLDER}/names | facts name
 for file in {POSTGRES_PEM} {RABBITMQ_PEM}; do
