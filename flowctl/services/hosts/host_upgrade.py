@@ -40,7 +40,6 @@ import sys
 from flowctl.process.workers import running_workers
 print([worker.pid for worker in running_workers() if sys.argv[1] not in worker.python.split("/")])
 """
-"""Prints the process IDs of the workers on a host that do not run from the folder of a release."""
 
 
 @dataclass(frozen=True)
@@ -77,6 +76,8 @@ class Upgrade:
             hosts, lambda host: self._prepare(host, max(found, required)), self._report
         )
         self._outcomes = {outcome.host: outcome for outcome in prepared}
+        for name in self._outcomes.keys() - self._prepared.keys():
+            ended(name)
         if found < required:
             self._migrate()
         ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
@@ -114,9 +115,7 @@ class Upgrade:
             return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
         try:
             with connect(host, self._reporter(host)) as shell:
-                python = f"{prepared.found.path}/{prepared.release}/bin/python"
-                words = [python, "-P", "-c", _OTHER_WORKERS, prepared.release]
-                pids = plans.answer(shell.run(words), list[int])
+                pids = other_workers(shell, prepared.found.path, prepared.release)
             count = replace_workers(self._control, outcome.agent, self._reporter(host), pids=pids)
         except FlowError as error:
             failure = host_install.failure(host, error, self._report)
@@ -205,6 +204,12 @@ class Upgrade:
         return host_install.outcome(
             host, "upgraded" if began.is_restarted else "unchanged", began, agent
         )
+
+
+def other_workers(shell: Shell, path: str, release: str) -> list[int]:
+    """Return the process IDs of the workers on a host that do not run a release of its installation."""
+    words = [f"{path}/{release}/bin/python", "-P", "-c", _OTHER_WORKERS, release]
+    return plans.answer(shell.run(words), list[int])
 
 
 def served_deployments(control: Control, agent: str) -> frozenset[str]:

@@ -8,11 +8,11 @@ from typing import Any, cast
 
 import pytest
 
-from flowctl.errors import TimedOut, Unavailable
+from flowctl.errors import Refused, TimedOut, Unavailable
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
 from flowctl.services.control import Control
-from flowctl.services.hosts import host_install, host_upgrade, installed_schema
+from flowctl.services.hosts import addresses, host_install, host_upgrade, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome, WheelSet
@@ -39,12 +39,22 @@ class Hosts:
         self.steps: list[str] = []
         self.startable: set[str] = set()
         self.obstacle = ""
+        self.unbuildable = ""
         monkeypatch.setattr(host_upgrade, "connect", self.connect)
         monkeypatch.setattr(installed_schema, "start_obstacle", self.start_obstacle)
         for name in ("examine", "prepare", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
         monkeypatch.setattr(host_upgrade, "served_deployments", lambda *_: frozenset())
         monkeypatch.setattr(host_upgrade, "await_health", lambda _control, found, _before: found)
+        monkeypatch.setattr(host_upgrade, "other_workers", lambda *_: [8])
+        monkeypatch.setattr(host_upgrade, "replace_workers", self.replace_workers)
+        monkeypatch.setattr(addresses, "note_upgraded", lambda *_, scheduler: None)
+
+    def replace_workers(self, _control: Control, name: str, *_: Any, pids: list[int]) -> int:
+        self.steps.append(f"workers {name}")
+        if name == self.unbuildable:
+            raise Refused("shop/price has no new worker")
+        return len(pids)
 
     @contextmanager
     def connect(self, host: HostAddress, _report: object) -> Iterator[str]:
@@ -83,7 +93,8 @@ class Hosts:
 
     def upgrade(self, *names: str) -> list[HostOutcome]:
         settings = type("S", (), {"state": "postgresql://db/x", "broker": "amqp://mq/"})
-        store = type("Store", (), {"schema": lambda: (19, 19)})
+        fleet = type("Fleet", (), {"agents": list})
+        store = type("Store", (), {"schema": lambda: (19, 19), "fleet": fleet})
         control = cast("Control", type("C", (), {"settings": settings, "store": store}))
         ended: list[str] = []
         upgrade = host_upgrade.Upgrade(control, SENT, lambda name, line: print(name, line))
@@ -97,7 +108,17 @@ def test_hosts_are_upgraded_one_after_the_other(monkeypatch: pytest.MonkeyPatch)
     hosts = Hosts(monkeypatch)
     assert [outcome.done for outcome in hosts.upgrade("a", "b", "c")] == ["upgraded"] * 3
     assert sorted(hosts.steps[:3]) == ["prepare a", "prepare b", "prepare c"]
-    assert hosts.steps[3:] == ["a 0.2", "b 0.2", "c 0.2"]
+    assert hosts.steps[3:] == ["a 0.2", "b 0.2", "c 0.2", "workers a", "workers b", "workers c"]
+
+
+def test_a_worker_that_cannot_be_replaced_ends_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    hosts = Hosts(monkeypatch)
+    hosts.unbuildable = "b"
+    assert [(outcome.done, outcome.message) for outcome in hosts.upgrade("a", "b", "c")] == [
+        ("upgraded", "1 worker replaced"),
+        ("failed", "shop/price has no new worker"),
+        ("upgraded", "workers not replaced, because b failed"),
+    ]
 
 
 def test_the_first_failure_is_undone_and_ends_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,6 +130,7 @@ def test_the_first_failure_is_undone_and_ends_the_upgrade(monkeypatch: pytest.Mo
     assert second.message == "returned to the earlier version: agent ended: no luck"
     assert isinstance(second.error, TimedOut)
     assert third.message == "not upgraded, because b failed"
+    assert "workers a" not in hosts.steps
     assert hosts.startable == {"a", "b", "c"}
 
 
