@@ -20,7 +20,6 @@ from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.older_marker import OlderMarker
 from agentd.worker.provided_queues import provide
-from flowctl import __version__
 from flowctl.broker.base import QueueSpec
 from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
@@ -63,6 +62,7 @@ class AssignmentWatcher:
         drop: Callable[[Sequence[str], int, bool], None],
         on_error: Callable[[str], None],
         *,
+        release: str = "",
         is_notified: bool = False,
         prepare: Callable[[Assignment], None] | None = None,
     ) -> None:
@@ -75,7 +75,7 @@ class AssignmentWatcher:
         """When all cancellations were read; first a random time, so that workers do not read them together."""
         self._confirmation = Confirmation(
             worker=identity.worker, pid=os.getpid(), network=identity.network,
-            deployment=identity.deployment, position=0, release=__version__,
+            deployment=identity.deployment, position=0, release=release,
         )  # fmt: skip
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""

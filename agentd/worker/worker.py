@@ -50,6 +50,7 @@ from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
+from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.errors import Misconfigured
 from flowctl.model.calls.held_calls import TakenCall
@@ -137,6 +138,7 @@ class Worker:
             assign=posting(self._assign),
             drop=posting(self._drop),
             on_error=posting(partial(self._set_error, "watcher")),
+            release=__version__,
             is_notified=self._wakeup.is_connected,
             prepare=posting(self._set_up_executors),
         )

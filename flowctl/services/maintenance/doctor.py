@@ -20,7 +20,6 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Lease, SchedulerRole
 from flowctl.model.states import GONE, AgentStatus
 from flowctl.planning import findings
-from flowctl.planning.daemon_findings import RELEASES
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services.access import accounts, shared_broker
 from flowctl.services.cluster import connections, fleet, obstacles
@@ -29,6 +28,7 @@ from flowctl.services.hosts import distribution, local_daemons
 from flowctl.services.maintenance import certificates, missing_credentials
 from flowctl.services.maintenance.supported_releases import find_release
 from flowctl.services.monitoring import checks
+from flowctl.services.monitoring.daemon_findings import RELEASES
 from flowctl.services.queues import broker_policies, queues
 from flowctl.text.formatting import first_of
 

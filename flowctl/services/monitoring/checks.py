@@ -23,11 +23,11 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import daemon_findings, findings, rollout_reports, stalls
+from flowctl.planning import findings, rollout_reports, stalls
 from flowctl.planning.alert_rules import CHECKED_RULES, NO_PROGRESS
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
-from flowctl.services.monitoring import alerts, blocked_messages
+from flowctl.services.monitoring import alerts, blocked_messages, daemon_findings
 from flowctl.services.object_names import scope, unknown_network_error
 from flowctl.services.queues import queues
 from flowctl.text.formatting import age, duration

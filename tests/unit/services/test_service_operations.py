@@ -137,5 +137,5 @@ def test_an_operation_is_refused_for_other_kinds() -> None:
         operations.find("delete", "event")
     assert raised.value.message == "cannot delete an event"
     assert raised.value.remedy == (
-        "use one of network, processor, socket, plug, deployment, agent, call"
+        "use one of network, processor, socket, plug, deployment, scheduler, agent, call"
     )
