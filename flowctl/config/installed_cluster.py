@@ -35,15 +35,18 @@ def read_urls(order: Path) -> dict[str, str]:
 
     try:
         document = json.loads(order.read_bytes())
-        return {name: str(document[name]) for name in SERVERS}
+        urls = {name: document[name] for name in SERVERS}
     except PermissionError as error:
         raise Denied(
             f"you may not use the cluster of this host: {order} is not readable for you",
             remedy=f"ask root for `usermod -aG {GROUP} USER` and log in again, "
             "or use your own account: flowctl context import",
         ) from error
-    except (OSError, ValueError, KeyError, TypeError) as error:
+    except (OSError, ValueError, KeyError, TypeError):
+        urls = {}
+    if not urls or not all(isinstance(url, str) and url for url in urls.values()):
         raise Misconfigured(
             f"{order} does not contain the URLs of the cluster",
             remedy="install this host again: flowctl host install HOST",
-        ) from error
+        )
+    return urls

@@ -1,4 +1,4 @@
-"""`flowctl host passwd` on real hosts, with servers that require TLS, client certificates and passwords."""
+"""New passwords and certificates on real hosts, with servers that require TLS and client certificates."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from flowctl.broker.connect import open_broker
 from flowctl.clock import within
 from flowctl.config import passwords
 from flowctl.config.settings import known_contexts, load
+from flowctl.config.url_files import files_in
 from flowctl.errors import Denied, Unavailable
 from flowctl.services.hosts import host_logins, host_passwords
 from flowctl.services.maintenance import certificates
@@ -280,3 +281,39 @@ def test_the_passwords_of_an_account_change_only_where_it_is_used(site: Site) ->
     finally:
         file.write_text(before)
         cluster.flowctl("user", "delete", "host2", "-y")
+
+
+def test_urls_that_the_hosts_cannot_use_change_nothing(site: Site, tmp_path: Path) -> None:
+    before, (state, broker) = site.files(), site.urls()
+    (tmp_path / "services").write_text("[only-here]\n")
+    env = site.cluster.env | {
+        "FLOWCTL_STATE": f"{state}&service=only-here",
+        "FLOWCTL_BROKER": broker,
+        "PGSERVICEFILE": str(tmp_path / "services"),
+    }
+    done = flowctl(None, env, "host", "install", "@all", "-o", "json")
+    assert set(outcomes(done).values()) == {"failed"}
+    assert "the host cannot use the state database" in done.stderr
+    assert site.files() == before
+
+
+def test_a_new_certificate_reaches_the_workers_also_after_an_interruption(
+    site: Site, tmp_path: Path
+) -> None:
+    before, env = site.workers(), site.cluster.env
+    trusted = site.hosts.folder / "authority/authority.pem"
+    next_authority = Authority(tmp_path / "next").certificate.read_text()
+    with Load(site.hosts, "renewed").send_load(env) as calls:
+        trusted.write_text(trusted.read_text() + next_authority)
+        words = ("host", "install", "@all", "-o", "json")
+        killed = flowctl(None, env | {"FLOWCTL_FAILPOINT": "hosts.activated:kill"}, *words)
+        assert (killed.returncode, site.workers()) == (-9, before), killed.stderr
+        done = flowctl(None, env, *words)
+        assert outcomes(done) == {"h1": "changed", "h2": "changed"}, done.stderr
+    calls.check(site.records)
+    assert not site.workers() & before
+    for name in NAMES:
+        order = json.loads((site.hosts.place(name) / "order.json").read_text())
+        copy = Path(files_in(order["broker"])[0].path)
+        assert copy.is_relative_to(site.hosts.place(name))
+        assert next_authority in copy.read_text()

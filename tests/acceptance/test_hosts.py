@@ -84,10 +84,12 @@ def changed_flowctl(folder: Path, file: str, addition: str) -> Path:
     return folder
 
 
-def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.CompletedProcess[str]:
+def upgrade(
+    cluster: Cluster, checkout: Path, host: str, command: str = "upgrade"
+) -> subprocess.CompletedProcess[str]:
     """Upgrade a host to the version in a checkout."""
     return subprocess.run(
-        [sys.executable, "-m", "flowctl", "host", "upgrade", host, "-o", "json"],
+        [sys.executable, "-m", "flowctl", "host", command, host, "-o", "json"],
         cwd=checkout, env=cluster.env | {"PYTHONPATH": ""},
         capture_output=True, text=True, timeout=TIMEOUT * 2, check=False,
     )  # fmt: skip
@@ -112,6 +114,13 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert (place / "order.json").stat().st_mode & 0o777 == 0o600
     assert PASSWORD not in str(processes_of(place))
 
+    on_the_host = subprocess.run(
+        [place / "current/bin/flowctl", "ls", "agents", "-o", "name"],
+        env={"HOME": str(tmp_path), "PYTHONPATH": str(server.folder / "packages")},
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert here["agent"] in on_the_host.stdout, on_the_host.stderr
+
     (tmp_path / "far.yaml").write_text(RECIPE)
     cluster.flowctl("apply", str(tmp_path / "far.yaml"))
     # The host has got the key that decrypts it.
@@ -134,6 +143,9 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert (returned["done"], returned["status"]) == ("failed", "running")
     assert returned["release"] == here["release"]
     assert "returned to the earlier version" in returned["said"]
+    assert (place / "current").resolve().name == here["release"]
+    failed = upgrade(cluster, broken, name, "install")
+    assert "error: the change was taken back" in failed.stderr
     assert (place / "current").resolve().name == here["release"]
     assert cluster.flowctl("-n", "far", "call", "sum.up", "2") == "1002\n"
     os.kill(worker.pid, 0)

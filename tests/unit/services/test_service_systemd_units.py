@@ -59,3 +59,13 @@ def test_the_documented_command_uses_the_folders_of_the_services():
         folder.replace("%S", "/var/lib").replace("%L", "/var/log") for folder in folders
     }
     assert Path(program).is_absolute()  # sudo replaces PATH
+
+
+def test_a_unit_keeps_its_options_until_it_gets_others(tmp_path):
+    def install(**given):
+        systemd_units.install(["agentd"], root=tmp_path, **given)
+        return systemd_units.installed_command("agentd", tmp_path).partition(" ")[2]
+
+    assert install(options=["--label", "gpu=yes"]) == "--port 8001 --label gpu=yes"
+    assert install() == "--port 8001 --label gpu=yes"
+    assert install(options=[]) == "--port 8001"
