@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Annotated
 
 import typer
+from msgspec.structs import replace
 
 from flowctl.cli.frame import host_commands
 from flowctl.cli.frame.completion import complete_host
@@ -16,18 +18,29 @@ from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.config.settings import load
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import RequestedOptions, check_labels
 from flowctl.services.hosts import addresses
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.installation import Installation
+from flowctl.services.servers.new_cluster import NewCluster, create_tables
 
 EXAMPLES = (
-    "flowctl host install host1 host2 host3\n"
+    "flowctl host install host1 host2 host3 --servers host1\n"
     "flowctl host install admin@host4:2222 --slots 8 --label zone=a"
 )
 
+Servers = Annotated[
+    str,
+    typer.Option(
+        "--servers",
+        metavar="HOST",
+        help="Install Postgres and RabbitMQ on this host, or renew their certificate, and use them.",
+        autocompletion=complete_host,
+    ),
+]
 Api = Annotated[
     list[str] | None,
     typer.Option(
@@ -60,6 +73,7 @@ Python = Annotated[
 def install(
     ctx: typer.Context,
     hosts: Hosts,
+    servers: Servers = "",
     api: Api = None,
     slots: Slots = None,
     label: Labels = None,
@@ -79,11 +93,15 @@ def install(
     check_labels(labels or ())
     requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
     how = {"key": key, "path": path, "python": python}
-    targets = _find_targets(session, hosts, how, has_cluster=True)
+    targets = _find_targets(session, hosts, how, has_cluster=not servers)
     api_hosts = {_among(word, targets) for word in api or ()}
     progress = host_commands.start_progress(session, targets)
     installation = Installation(targets, requested, progress.report, api=api_hosts)
-    _install_hosts(session, installation, targets, progress, yes=yes)
+    if servers:
+        host = _find_servers(session, servers, targets, how)
+        _install_cluster(session, installation, host, progress, yes=yes)
+    else:
+        _install_hosts(session, installation, targets, progress, yes=yes)
     host_commands.show_outcomes(session, installation.outcomes)
 
 
@@ -107,6 +125,18 @@ def _among(word: str, targets: list[HostAddress]) -> str:
     return host.name
 
 
+def _find_servers(
+    session: Session, word: str, targets: list[HostAddress], how: dict[str, str]
+) -> HostAddress:
+    """Return the host of the servers; it need not be one of the targets."""
+    if word.startswith("@"):
+        raise InvalidInput(f"--servers {word}: expected one host, got a group")
+    listed = addresses.resolve(word, targets)
+    if listed in targets:
+        return listed
+    return _find_targets(session, [word], how, has_cluster=False)[0]
+
+
 def _install_hosts(
     session: Session,
     installation: Installation,
@@ -128,6 +158,26 @@ def _install_hosts(
             installation.run(control, secret_keys, progress.end)
 
 
+def _install_cluster(
+    session: Session,
+    installation: Installation,
+    host: HostAddress,
+    progress: HostProgress,
+    *,
+    yes: bool,
+) -> None:
+    """Install the servers and the hosts, and select their context."""
+    cluster = NewCluster(session.settings, host, installation, progress.report)
+    _confirm(session, cluster.plan(), installation.warnings(), yes=yes)
+    with progress:
+        name = cluster.install_servers()
+        own = Session(replace(session.flags, context=name))
+        with own.control(prepare=create_tables, allow_newer=True) as control:
+            host_commands.check_cluster(control, [])
+            cluster.install_hosts(control, host_commands.secret_keys(own, control), progress.end)
+    _report_context(session, name)
+
+
 def _confirm(
     session: Session,
     plan: Iterable[tuple[str, str]],
@@ -147,3 +197,15 @@ def _confirm(
     can_answer = session.flags.is_interactive and sys.stdin.isatty() and sys.stderr.isatty()
     if changes and can_answer and not (yes or session.flags.quiet):
         session.confirm("Continue?", yes=False)
+
+
+def _report_context(session: Session, name: str) -> None:
+    """Name the selected context, or what overrides it."""
+    variables = [key for key in ("FLOWCTL_STATE", "FLOWCTL_BROKER") if os.environ.get(key)]
+    if variables:
+        message = f"unset {' and '.join(variables)} to use context {name}"
+    elif (now := load()).context != name:
+        message = f"{now.origin['context']} still selects {now.context}; use --context {name}"
+    else:
+        message = f"context {name} is selected"
+    print_message(session.flags, message)

@@ -59,7 +59,6 @@ class Installation:
         self._changes: dict[str, HostChange] = {}
         self._outcomes: dict[str, HostOutcome] = {}
         """Of the hosts that are finished or have failed."""
-        self._without_python: set[str] = set()
         self._obstacle = ""
         """The host because of which no workers are replaced any more."""
         self.surveyed: dict[str, SurveyedHost] = {}
@@ -98,8 +97,6 @@ class Installation:
                 self._fail(surveyed.host, error)
                 return
         self.surveyed[surveyed.host.name] = surveyed
-        if surveyed.found is None:
-            self._without_python.add(surveyed.host.name)
 
     def add_schedulers(self, others: Collection[str]) -> None:
         """Give new hosts the schedulers that the cluster lacks; `others` are agents that have one."""
@@ -113,10 +110,6 @@ class Installation:
         if self._requested.scheduler is not None:
             return []
         return [host.name for host in self._pending() if self.surveyed[host.name].order is None]
-
-    def hosts_with_python(self) -> list[HostAddress]:
-        """Return the hosts that have not failed, and can run Python now."""
-        return [host for host in self._pending() if host.name not in self._without_python]
 
     def plan(self, state: str, broker: str) -> Iterator[tuple[str, str]]:
         """Yield each change with the name of its host; the URLs are empty if they are not known yet."""
@@ -139,9 +132,8 @@ class Installation:
         def install(host: HostAddress, report: Report) -> None:
             with host_access.connect(host, report) as shell:
                 host_python.install(shell)
-            self._without_python.remove(host.name)
 
-        lacking = [host for host in self._pending() if host.name in self._without_python]
+        lacking = [host for host in self._pending() if self.surveyed[host.name].found is None]
         self._on_each(lacking, install)
 
     def build(self) -> None:
