@@ -87,7 +87,10 @@ def with_options(hosts: list[HostAddress], how: dict[str, str]) -> list[HostAddr
     given = {name: text for name, text in how.items() if text}
     if "key" in given:  # stored for commands run from other folders
         given["key"] = str(expand(given["key"]).absolute())
-    return [replace(address, **given) for address in hosts]
+    return [
+        replace(host, **given, unconfirmed=tuple(set(host.unconfirmed) - set(given.values())))
+        for host in hosts
+    ]
 
 
 def start_progress(session: Session, hosts: list[HostAddress]) -> HostProgress:

@@ -31,6 +31,8 @@ class HostAddress(Host, frozen=True, kw_only=True):
     """A host with the login and the SSH key of this user."""
 
     key: str = ""
+    unconfirmed: tuple[str, ...] = ()
+    """Its `path` and `python`, as far as this user has them only from the database."""
 
 
 class _Entry(HostAddress, frozen=True, kw_only=True):
@@ -120,11 +122,11 @@ def remember_logins(control: Control, hosts: Sequence[HostAddress]) -> None:
     """Use the logins and keys with which this user has reached hosts of the cluster in later commands."""
     known = {host.name: host for host in known_addresses(control)}
     shared = {host.name for host in control.store.hosts.hosts()} if has_list(control) else set()
-    entries = [
-        _entry(_personal(known[host.name], host), is_shared=host.name in shared)
-        for host in hosts
-        if host.name in known and _personal(known[host.name], host) != known[host.name]
-    ]
+    entries = []
+    for host in hosts:
+        before = known.get(host.name)
+        if before and (host.address, host.key) != (before.address, before.key):
+            entries.append(_entry(host, is_shared=host.name in shared))
     if entries:
         _change_file(control.settings, entries)
 
@@ -163,7 +165,10 @@ def _import(control: Control, own: Iterable[_Entry], shared: Sequence[Host]) -> 
 
 def _personal(host: Host, own: HostAddress | None) -> HostAddress:
     login = {"address": own.address, "key": own.key} if own else {}
-    return HostAddress(**asdict(host) | login)
+    used = own or HostAddress(address=host.address)
+    pairs = ((host.path, used.path), (host.python, used.python))
+    unconfirmed = tuple(shared for shared, personal in pairs if shared not in (personal, ""))
+    return HostAddress(**asdict(host) | login | {"unconfirmed": unconfirmed})
 
 
 def _address(entry: _Entry) -> HostAddress:
@@ -171,7 +176,7 @@ def _address(entry: _Entry) -> HostAddress:
 
 
 def _entry(host: HostAddress, *, is_shared: bool) -> _Entry:
-    return _Entry(**asdict(host), is_shared=is_shared)
+    return _Entry(**asdict(replace(host, unconfirmed=())), is_shared=is_shared)
 
 
 def _entries(settings: Settings) -> list[_Entry]:

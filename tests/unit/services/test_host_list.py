@@ -16,15 +16,17 @@ from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.services.control import Control, open_control
 from flowctl.services.hosts import addresses, dead_hosts, host_records
 from flowctl.services.hosts.addresses import HostAddress, known_addresses, resolve_addresses
+from flowctl.services.hosts.host_access import check_owners
 from flowctl.services.hosts.host_groups import members
 from flowctl.services.hosts.host_install import HostOutcome
+from flowctl.services.hosts.ssh import Shell
 from flowctl.services.maintenance.database import migrate
 from flowctl.state.schema import Schema
 from tests import stores
 from tests.screen import home
 
 H1 = HostAddress(address="ann@h1:2222", path="/srv/flowctl", key="/home/ann/key", agent="h1")
-SHARED_H1 = structs.replace(H1, key="")
+SHARED_H1 = structs.replace(H1, key="", unconfirmed=("/srv/flowctl",))
 FILE_OF_0_5 = """{"%s": [
     {"address": "ann@h1:2222", "path": "/srv/flowctl", "key": "/home/ann/key", "python": "python3", "agent": "h1"},
     {"address": "elsewhere", "path": "", "key": "", "python": "python3", "agent": "elsewhere"}
@@ -73,7 +75,8 @@ def test_each_user_keeps_a_login(ann: Control, bob: Control) -> None:
     (own,) = resolve_addresses(bob, ["bob@h1:2222"])
     assert own == structs.replace(SHARED_H1, address="bob@h1:2222")
     host_records.after_status(bob, [own], [HostOutcome(own.name, "runs")])
-    assert resolve_addresses(bob, ["h1", "h3"]) == [own, HostAddress(address="h3")]
+    used = structs.replace(own, unconfirmed=())
+    assert resolve_addresses(bob, ["h1", "h3"]) == [used, HostAddress(address="h3")]
     addresses.note(bob, [own])
     assert known_addresses(ann) == [H1]
 
@@ -166,3 +169,28 @@ def test_a_dead_host_is_forgotten_with_its_agent_and_scheduler(
 def test_an_unknown_host_is_not_reported_as_forgotten(ann: Control) -> None:
     with pytest.raises(Unavailable):
         dead_hosts.remove_or_forget(ann, HostAddress(address="h9"), unreachable, force=True)
+
+
+def test_programs_from_the_database_must_not_be_open_to_other_users(
+    ann: Control, tmp_path: Path
+) -> None:
+    shell = Shell(["sh", "-c"], print)
+    folder = tmp_path / "open"
+    folder.mkdir()
+    (tmp_path / "link").symlink_to(folder)
+    addresses.note(ann, [H1])
+
+    def check(**changes: str) -> None:
+        ann.store.hosts.put([structs.replace(H1, **changes)])
+        check_owners(shell, known_addresses(ann)[0])
+
+    check(path=str(folder), python=f"{folder}/python3.12")
+    for mode in (0o777, 0o1777):
+        folder.chmod(mode)
+        for changes in ({"path": f"{tmp_path}/link"}, {"python": f"{folder}/python3"}):
+            with pytest.raises(Refused, match=f"another user can change {folder}"):
+                check(**changes)
+    with pytest.raises(Refused, match="is not the name of a Python"):
+        check(python="/bin/sh")
+    addresses.note(ann, [structs.replace(H1, path=str(folder))])
+    check(path=str(folder))
