@@ -34,6 +34,8 @@ class _History:
 
 class _Failure(NamedTuple):
     version: int
+    pid: int
+    """That of the agent."""
     attempts: int
     until: float
     reason: str
@@ -81,12 +83,13 @@ class Targets:
         history.is_away = True
 
     def _forget_failures(self, layout: Layout) -> None:
-        """Forget those of other versions, and those on agents that are gone: they may return repaired."""
+        """Forget those of other versions, and those on agents that have ended: they may return repaired."""
         self._failures = {
             key: {
                 name: failure
                 for name, failure in failures.items()
-                if failure.version == processor.version and not is_gone(layout.agents.get(name))
+                if failure.version == processor.version
+                and _still_runs(layout.agents.get(name), failure.pid)
             }
             for key, failures in self._failures.items()
             if failures and (processor := layout.processors.get(key))
@@ -97,7 +100,8 @@ class Targets:
         agent, failures = move.arrival.agent, self._failures.setdefault(move.key, {})
         attempts = failures[agent].attempts + 1 if agent in failures else 1
         until = self._now + _RETRIES.delay(attempts)
-        failures[agent] = _Failure(layout.processors[move.key].version, attempts, until, reason)
+        version = layout.processors[move.key].version
+        failures[agent] = _Failure(version, layout.agents[agent].pid, attempts, until, reason)
         if agent not in self.open:
             self._depart(self._histories[agent])
 
@@ -121,3 +125,7 @@ class Targets:
         if age < 0:
             return False
         return age < NEW_FOR or self._now - history.scaled_at >= SCALING_PAUSE
+
+
+def _still_runs(agent: Agent | None, pid: int) -> bool:
+    return agent is not None and agent.pid == pid and not is_gone(agent)

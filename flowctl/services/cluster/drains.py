@@ -45,7 +45,9 @@ def check_empty(control: Control, name: str) -> ConditionState:
     if any(item.requested_status is Desired.REMOVED for item in left):
         return ConditionState(False, sentence + _awaited_calls(control, name))
     if reasons := _why_all_stay(control, agent, left):
-        remedy = f"make room or change the recipe; `flowctl agent stop {name}` ends them"
+        remedy = (
+            f"change the recipe, or add or repair an agent; `flowctl agent stop {name}` ends them"
+        )
         return ConditionState(False, f"{sentence}: {first_of(reasons)}", remedy, GRACE)
     return ConditionState(False, sentence)
 

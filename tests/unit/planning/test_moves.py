@@ -149,8 +149,18 @@ def test_a_failing_build_is_tried_less_and_less_often():
     assert [round(move.began / 60) for move in world.moves] == [0, 1, 5, 21]
     assert {step.agent for step in world.steps} == {"h2"}
     assert world.staying[0] == ("p0.deploy1", "cannot start on h2: no compiler")
+
+
+@pytest.mark.parametrize("is_new_version", [True, False])
+def test_a_new_version_or_a_restart_of_the_agent_allows_another_attempt(is_new_version):
+    world = crowded(1, 2)
+    world.broken = {"h2"}
+    world.run(20)
     world.broken.clear()
-    world.change_processor("p0", generation=2)
+    if is_new_version:
+        world.change_processor("p0", generation=2)
+    else:
+        world.change_agent("h2", pid=2)
     world.run(15)
     assert world.load() == {"h1": 1, "h2": 1}
 

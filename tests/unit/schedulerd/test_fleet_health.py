@@ -4,7 +4,14 @@ from dataclasses import replace
 import pytest
 
 from flowctl.broker.connect import open_broker
-from flowctl.model.states import AgentStatus, DeploymentStatus, ProcessorStatus, WorkerStatus
+from flowctl.model.cluster.placement import Create, Resume
+from flowctl.model.states import (
+    AgentStatus,
+    DeploymentStatus,
+    Desired,
+    ProcessorStatus,
+    WorkerStatus,
+)
 from flowctl.planning.placement import plan
 from flowctl.services.control import LazyBroker
 from schedulerd.fleet import fleet_health
@@ -125,3 +132,20 @@ def test_work_leaves_an_agent_without_the_broker_unless_it_is_down_for_all(contr
             assert not cut_off.plan(stuck).steps
             clock.pass_(15)
             assert [step.agent for step in cut_off.plan(stuck).steps] == expected
+
+
+def test_a_standby_is_resumed_by_any_leader_unless_its_processor_is_paused(
+    control, beat, declare, planner, term
+):
+    declare(parse={})
+    beat("h1")
+    fleet = control.store.fleet
+    place = {"network": "shop", "processor": "parse", "agent": "h1", "deployment": "parse.deploy1"}
+    fleet.place([Create(**place, concurrency=1, is_standby=True)], term=term)
+    assert fleet.deployment("parse.deploy1").requested_status is Desired.PAUSED
+    planner.look()
+    assert fleet.deployment("parse.deploy1").requested_status is Desired.RUNNING
+    control.store.flows.request("shop", "parse", Desired.PAUSED)
+    assert fleet.place([Resume(**place)], term=term)
+    planner.look()
+    assert fleet.deployment("parse.deploy1").requested_status is Desired.PAUSED
