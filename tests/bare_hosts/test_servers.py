@@ -34,12 +34,12 @@ rabbitmqctl eval 'ssl:clear_pem_cache().'
 
 @pytest.fixture(scope="module")
 def first_secrets(site: Site, admin: Administrator) -> str:
-    """Install the servers, although three colleagues are interrupted; return the secrets of the first."""
+    """Install the servers, although four colleagues are interrupted; return the secrets of the first."""
     site.start("h1", "h2")
     site.sh(ADMIN, f"printf 'Host {ALIAS}\\nHostName h1\\n' >> ~/.ssh/config")
     lose_power_during_apt(site, Administrator(site, "unlucky"))
     secrets = site.sh("h1", f"cat {FOLDER}/secrets.json")
-    for point in ("servers.packages", "servers.started"):
+    for point in ("servers.packages", "servers.started", "hosts.servers"):
         done = Administrator(site, point).attempt(*INSTALL, FLOWCTL_FAILPOINT=f"{point}:kill")
         assert done.returncode == _KILLED, done.stderr
         assert "finish installing Postgres and RabbitMQ" in done.stderr
