@@ -103,8 +103,11 @@ def installing(control: Control, host: HostAddress, *, is_last: bool = True) -> 
         if host.name not in complete:
             note(control, [replace(host, failure=error.message.partition("\n")[0])])
         raise
-    if is_last:
-        note(control, [replace(host, failure="")])
+    if not is_last:
+        return
+    note(control, [replace(host, failure="")])
+    if SCHEDULER not in host.roles and has_list(control):
+        control.store.schedulers.forget_host(host.agent_name)  # it is not missing
 
 
 def note_upgraded(control: Control, host: HostAddress, agent: str, *, scheduler: bool) -> None:
