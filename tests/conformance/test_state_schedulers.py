@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from io import BytesIO
+
 from msgspec.structs import replace
 
 from flowctl.model.cluster.hosts import Host
@@ -64,3 +66,15 @@ def test_a_scheduler_with_a_new_name_replaces_one_that_has_ended(store: Store) -
     assert roles(store) == [("c#2", "standby"), ("a#1", "stopped"), ("b#1", "stopped")]
     beat(store, "d#1")
     assert [role for _, role in roles(store)] == ["standby", "standby", "stopped"]
+
+
+def test_a_dump_keeps_the_hosts(store: Store) -> None:
+    host = Host(address="root@h1", roles=("scheduler",), agent="h1")
+    store.hosts.put([host])
+    dump = BytesIO()
+    store.dumps.dump(dump.write)
+    store.hosts.remove("h1")
+    store.dumps.restore(
+        iter(dump.getvalue().decode().splitlines(keepends=True)), "dump", replace=True
+    )
+    assert store.hosts.hosts() == [host]

@@ -403,7 +403,9 @@ RULES: dict[str, Rule] = {
     "lease": Rule(if_limited("name = 'leader'"), {"scheduler": _ALL}),
     "scheduler": Rule("", {"scheduler": _ALL, "operate everywhere": "DELETE"}),
     # Administrators run programs on a host from its `path` and with its `python`.
-    "host": Rule("", {"administer everywhere": _ALL, "operate everywhere": "DELETE"}),
+    "host": Rule(
+        f"{NETWORKS} IS NULL", {"administer everywhere": _ALL, "operate everywhere": "DELETE"}
+    ),
     "worker_report": Rule(in_networks("network"), {"agent": _ALL}, checks=if_limited(_OF_WORKER)),
     # Only the functions of `account_hosts.py` write it.
     "account_host": Rule(f"{NETWORKS} IS NULL", {}),

@@ -102,6 +102,7 @@ CONDITIONS: Mapping[str, Condition] = {
     "token": _no_rows,
     "account": _no_rows,
     "account_host": _no_rows,
+    "host": _no_rows,
 }  # fmt: skip
 """The condition for the visible rows of each table, apart from records."""
 RECORDS: Mapping[str, Condition] = {
@@ -115,7 +116,7 @@ SHARED = frozenset(
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
         "name_change", "reused_key", "socket_identity", "secret_key", "value_chunk", "value_store", "worker_report",
-        "host", "scheduler",
+        "scheduler",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""
