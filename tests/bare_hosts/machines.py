@@ -109,7 +109,7 @@ class Site:
         for name in names:
             ids = f"0:{_FIRST_ID}:65536"
             self.engine.run(
-                "create", *self._network_options(name), "--uidmap", ids, "--gidmap", ids,
+                "create", *self._common_options(name), "--uidmap", ids, "--gidmap", ids,
                 "--cap-add", "SYS_ADMIN,SYS_PTRACE,NET_ADMIN,AUDIT_WRITE", "--systemd", "always",
                 "--cgroupns", "private", "--tty",
                 "--volume", f"{self._system / 'apt'}:/mnt/apt:ro",
@@ -190,15 +190,17 @@ class Site:
         volumes = [f"--volume={folder}:{folder}" for folder in sorted(folders)]
         path = f"PATH={Path(sys.executable).parent}:/usr/sbin:/usr/bin"
         self.engine.run(
-            "run", "--detach", "--init", *self._network_options(ADMIN), *volumes,
+            "run", "--detach", "--init", *self._common_options(ADMIN), *volumes,
             "--env", path, "--env", "LANG=C.UTF-8", _IMAGE, "sleep", "infinity",
         )  # fmt: skip
 
-    def _network_options(self, name: str) -> Sequence[str]:
+    def _common_options(self, name: str) -> Sequence[str]:
         names = [f"--add-host={other}:{address(other)}" for other in HOSTS if other != name]
         # Fixed, as the others remember it across a reboot.
         hardware = f"02:00:00:00:00:{address(name).rpartition('.')[2]}"
         return [
             "--name", name, "--hostname", name, "--network", self._network, "--ip", address(name),
             "--mac-address", hardware, "--dns", "none", "--http-proxy=false", *names,
+            # Otherwise all containers together get as much CPU time as one other program.
+            "--cgroup-parent", "/",
         ]  # fmt: skip
