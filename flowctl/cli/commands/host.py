@@ -192,7 +192,7 @@ def remove(
 
         def one(host: HostAddress, report: Report) -> HostOutcome:
             uninstall = partial(host_removal.remove, control, host, report, purge=purge)
-            return dead_hosts.remove_or_forget(control, host, uninstall, force=force)
+            return dead_hosts.remove_or_forget(control, host, uninstall, report, force=force)
 
         with start_progress(session, targets) as progress:
             found = on_each(targets, one, progress)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -146,21 +145,28 @@ def test_a_failed_change_leaves_the_record_of_a_working_host(ann: Control) -> No
     assert known_addresses(ann) == [H1]
 
 
-def test_a_dead_host_is_forgotten_with_its_agent_and_scheduler(
-    ann: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_dead_host_is_forgotten_with_its_agent_and_scheduler(ann: Control) -> None:
     addresses.note(ann, [H1])
     beat = SchedulerBeat(holder="h1#1", name="h1", hostname="h1", pid=7, release="0.6.0")
     ann.store.schedulers.beat(beat, -1)
+
+    def stay_silent(_line: str) -> None:
+        ann.clock.pass_by(dead_hosts.SILENCE)
+
+    def beat_again(_line: str) -> None:
+        ann.clock.pass_by(1)
+        stores.beat(ann.store, "h1")
+
     with pytest.raises(Unavailable) as kept:
-        dead_hosts.remove_or_forget(ann, H1, unreachable, force=False)
+        dead_hosts.remove_or_forget(ann, H1, unreachable, print, force=False)
     assert "host remove h1:2222 --force" in kept.value.remedy
-    with pytest.raises(Refused, match="agent h1 sent a heartbeat"):
-        dead_hosts.remove_or_forget(ann, H1, unreachable, force=True)
+    with pytest.raises(Refused, match="agent h1 still sends heartbeats"):
+        dead_hosts.remove_or_forget(ann, H1, unreachable, beat_again, force=True)
     assert known_addresses(ann) == [H1]
-    later = ann.clock.now() + timedelta(minutes=1)
-    monkeypatch.setattr(type(ann.clock), "now", lambda _: later)
-    assert dead_hosts.remove_or_forget(ann, H1, unreachable, force=True).done == "forgotten"
+    assert (
+        dead_hosts.remove_or_forget(ann, H1, unreachable, stay_silent, force=True).done
+        == "forgotten"
+    )
     assert known_addresses(ann) == []
     assert ann.store.fleet.agents() == []
     assert ann.store.schedulers.schedulers() == []
@@ -168,7 +174,7 @@ def test_a_dead_host_is_forgotten_with_its_agent_and_scheduler(
 
 def test_an_unknown_host_is_not_reported_as_forgotten(ann: Control) -> None:
     with pytest.raises(Unavailable):
-        dead_hosts.remove_or_forget(ann, HostAddress(address="h9"), unreachable, force=True)
+        dead_hosts.remove_or_forget(ann, HostAddress(address="h9"), unreachable, print, force=True)
 
 
 def test_programs_from_the_database_must_not_be_open_to_other_users(
