@@ -8,11 +8,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from flowctl import __version__
+from flowctl.services.hosts import host_keys
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import sshd
@@ -158,6 +161,12 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     # Nothing is new, so nothing is done; what the host is asked is remembered.
     (again,) = cluster.json("host", "install", name)["items"]  # type: ignore[index]
     assert (again["done"], again["release"]) == ("unchanged", here["release"])
+
+    # The machine of a colleague has no key for secrets, and gets it for new hosts from this one.
+    with cluster.control() as control, patch.dict(os.environ, server.environment):
+        colleague = replace(control.settings, secret_keys=tmp_path / "none")
+        keys = host_keys.gather(replace(control, settings=colleague), print)
+    assert keys == (cluster.settings.secret_keys.read_text(), True)
 
     # A version whose agent cannot start is replaced by the earlier one; the worker keeps running.
     broken = changed_flowctl(

@@ -152,10 +152,9 @@ def _install_hosts(
         installation.survey()
         plan = installation.plan(settings.state, settings.broker)
         _confirm(session, plan, installation.warnings(), yes=yes)
-        secret_keys = host_commands.secret_keys(session, control)
         with progress:
             installation.install_python()
-            installation.run(control, secret_keys, progress.end)
+            installation.run(control, progress.end)
 
 
 def _install_cluster(
@@ -173,8 +172,8 @@ def _install_cluster(
         name = cluster.install_servers()
         own = Session(replace(session.flags, context=name))
         with own.control(prepare=create_tables, allow_newer=True) as control:
-            host_commands.check_cluster(control, [])
-            cluster.install_hosts(control, host_commands.secret_keys(own, control), progress.end)
+            host_commands.check_owner(control)
+            cluster.install_hosts(control, progress.end)
     _report_context(session, name)
 
 

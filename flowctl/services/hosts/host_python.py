@@ -24,7 +24,7 @@ echo "missing ${ID:-unknown} ${VERSION_ID:-0} $(python3 -V 2>/dev/null)"
 _FIRST_RELEASES = {"debian": 12, "ubuntu": 23}
 """Of each distribution, the first release whose python3 is new enough."""
 _INSTALL = """
-export DEBIAN_FRONTEND=noninteractive
+export DEBIAN_FRONTEND=noninteractive DEBCONF_NOWARNINGS=yes
 apt="apt-get -qq -o DPkg::Lock::Timeout=300 -o Dpkg::Use-Pty=0"
 { dpkg --configure -a; $apt update; $apt install --no-install-recommends python3; } >/dev/null
 """

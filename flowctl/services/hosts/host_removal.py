@@ -34,6 +34,8 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
         if there.pid:
             _empty(control, there.agent, report)
         _delete(shell, found, plans.CURRENT, purge=purge)
+    if found.order and found.order.scheduler:
+        _warn_of_few_schedulers(control, there.agent, report)
     reason = ""
     try:
         if find_agent(control, there.agent):
@@ -41,6 +43,14 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
     except Refused as error:
         reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
     return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
+
+
+def _warn_of_few_schedulers(control: Control, removed: str, report: Report) -> None:
+    left = [one for one in fleet.schedulers(control) if one.is_running and one.host != removed]
+    has_others = any(agent.name != removed for agent in fleet.agents(control))
+    if has_others and len(left) < plans.SCHEDULERS:
+        report(f"warning: the cluster now has no {'standby scheduler' if left else 'scheduler'}")
+        report("try: flowctl host install HOST --scheduler")
 
 
 def _delete(shell: Shell, found: HostFacts, release: str, *, purge: bool) -> None:

@@ -28,6 +28,7 @@ from flowctl.services.hosts import (
     host_access,
     host_change,
     host_install,
+    host_keys,
     host_python,
     host_records,
     host_survey,
@@ -36,6 +37,11 @@ from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_change import HostChange
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 from flowctl.services.hosts.host_survey import SurveyedHost
+
+_NO_KEY = (
+    "warning: the newest key for secrets is not copied, because this machine lacks it: "
+    "see docs/guides/secrets.md"
+)
 
 
 class Installation:
@@ -145,9 +151,9 @@ class Installation:
 
         self._on_each(self._pending(), build)
 
-    def run(self, control: Control, secret_keys: str, ended: Callable[[str], None]) -> None:
+    def run(self, control: Control, ended: Callable[[str], None]) -> None:
         """Let the hosts serve this cluster; `ended` is called with the name of each finished host."""
-        self._wheels = replace(self._wheels, secret_keys=secret_keys)
+        self._find_keys(control)
         self._on_each(self._pending(), partial(self._try_out, control))
         for name in self._outcomes:
             ended(name)
@@ -161,6 +167,12 @@ class Installation:
         self._outcomes = {
             one.host: one for one in host_records.with_schedulers(control, self.outcomes)
         }
+
+    def _find_keys(self, control: Control) -> None:
+        keys, has_newest = host_keys.gather(control, self._report)
+        self._wheels = replace(self._wheels, secret_keys=keys)
+        for host in () if has_newest else self._pending():
+            self._report(host.name, _NO_KEY)
 
     def _try_out(self, control: Control, host: HostAddress, report: Report) -> None:
         surveyed = self.surveyed[host.name]

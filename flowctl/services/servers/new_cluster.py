@@ -87,14 +87,12 @@ class NewCluster:
         failpoints.reach("hosts.servers")
         return server_context.store(self._settings, self._plan.name, servers)
 
-    def install_hosts(
-        self, control: Control, secret_keys: str, ended: Callable[[str], None]
-    ) -> None:
+    def install_hosts(self, control: Control, ended: Callable[[str], None]) -> None:
         """Let the hosts serve the cluster; `ended` is called with the name of each finished host."""
         self._builder.join()
         running = [one.host for one in fleet.schedulers(control) if one.is_running]
         self._installation.add_schedulers(running)
-        self._installation.run(control, secret_keys, ended)
+        self._installation.run(control, ended)
 
     @contextmanager
     def _connect(self) -> Iterator[Shell]:

@@ -18,6 +18,7 @@ from flowctl.services.hosts import (
     host_access,
     host_change,
     host_install,
+    host_keys,
     host_records,
     host_survey,
     installation,
@@ -49,6 +50,7 @@ class Hosts:
         monkeypatch.setattr(host_install, "prepare", lambda *_: f"{PACKAGE}-0000")
         monkeypatch.setattr(host_change, "try_out", self._try_out)
         monkeypatch.setattr(host_change, "carry_out", self._carry_out)
+        monkeypatch.setattr(host_keys, "gather", lambda *_: ("", True))
         monkeypatch.setattr(fleet, "agents", lambda _control: [])
         monkeypatch.setattr(addresses, "installing", lambda *_, **__: nullcontext())
         monkeypatch.setattr(host_records, "with_schedulers", lambda _control, found: found)
@@ -94,7 +96,7 @@ def surveyed(
 def run(*names: str) -> list[str]:
     made = surveyed(*names)
     control = SimpleNamespace(settings=SimpleNamespace(state=NEW[0], broker=NEW[1]))
-    made.run(cast("Control", control), "", print)
+    made.run(cast("Control", control), print)
     return [outcome.done for outcome in made.outcomes]
 
 
