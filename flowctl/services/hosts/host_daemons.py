@@ -97,8 +97,9 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     if by_systemd():
         if before and before.scheduler and not order.scheduler:
             systemd_units.uninstall(["schedulerd"])
-        programs = _services(order, place, adds_api=adds_api)
-        is_restarted = _start_units(order, programs, changed=changed)
+        is_restarted = _start_units(order, _services(order, place), changed=changed)
+        if adds_api:
+            _add_api()
     else:
         is_restarted = _start_processes(order, place, clock, changed=changed)
     begun.unlink()
@@ -235,9 +236,9 @@ def read_order(file: Path) -> HostConfig | None:
         return None
 
 
-def _services(order: HostConfig, place: Path, *, adds_api: bool = False) -> list[str]:
+def _services(order: HostConfig, place: Path) -> list[str]:
     """Return the daemons of this installation, also those that `service install` has added."""
-    ordered = {"agentd": True, "schedulerd": order.scheduler, "api": adds_api}
+    ordered = {"agentd": True, "schedulerd": order.scheduler, "api": False}
     return [
         program
         for program, is_ordered in ordered.items()
@@ -256,6 +257,17 @@ def _start_units(order: HostConfig, programs: list[str], *, changed: bool) -> bo
         is_replaced = changed and systemd_units.unit_name(program) in ran
         systemd_units.install([program], options=host_install.options(order), restarts=is_replaced)
     return changed or states[systemd_units.unit_name("agentd")] != "active"
+
+
+def _add_api() -> None:
+    """Start the HTTP API; a new unit that fails is removed, or it would fail every later activation."""
+    is_new = not systemd_units.installed_command("api")
+    try:
+        systemd_units.install(["api"])
+    except Refused:
+        if is_new:
+            systemd_units.uninstall(["api"])
+        raise
 
 
 def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
