@@ -32,7 +32,7 @@ def replace_workers(
     It waits for running calls, however long they take.
 
     Raises:
-        Refused: the agent has ended, or a deployment that had no error has one.
+        Refused: the agent has ended, a deployment that had no error has one, or a new worker reaches no server.
     """
     fleet = control.store.fleet
     old = [
@@ -71,9 +71,9 @@ def _progress(
         deployment = deployments.get(key)
         if deployment is None or _is_replaced(before, workers.get(key), deployment, key in broken):
             continue
-        if deployment.status is DeploymentStatus.ERROR and not _is_ending(workers.get(key)):
+        if reason := _obstacle(before, workers.get(key), deployment):
             name = f"{deployment.network}/{deployment.processor}"
-            sentence = f"{name} has no new worker: {deployment.reason}"
+            sentence = f"{name} has no new worker: {reason}"
             return waiting.ConditionState(False, sentence, f"flowctl why {name}", ERROR_GRACE)
         pending.append(workers.get(key, before))
     return waiting.ConditionState(not pending, _sentence(control, pending))
@@ -88,6 +88,15 @@ def _is_replaced(
         return False
     is_ready = now.status in (WorkerStatus.RUNNING, WorkerStatus.PAUSED)
     return is_ready or was_broken or deployment.requested_status in HALTED
+
+
+def _obstacle(before: Worker, now: Worker | None, deployment: Deployment) -> str:
+    """Return why waiting may not help; empty if it does."""
+    if deployment.status is DeploymentStatus.ERROR and not _is_ending(now):
+        return deployment.reason or "its deployment has failed"
+    if now and now.pid != before.pid and now.status is WorkerStatus.UNREACHABLE:
+        return "it does not reach the broker or the database"
+    return ""
 
 
 def _is_ending(worker: Worker | None) -> bool:
