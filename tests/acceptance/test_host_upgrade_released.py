@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from flowctl import __version__
 from flowctl.state import schema
 from flowctl.state.store import Store
 from tests.cluster import Cluster, until
@@ -55,7 +58,8 @@ def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store:
     """Upgrade the host of the scheduler to a broken version, and check that both daemons return."""
     earlier = (hosts.place("h1") / "current").resolve()
     leader, agent = store.scheduling.lease(), store.fleet.agent("h1")
-    failed = flowctl(checkout, cluster.env, "host", "upgrade", hosts.address("h1"), "-o", "json")
+    words = ["host", "upgrade", hosts.address("h1"), "-y", "-o", "json"]
+    failed = flowctl(checkout, cluster.env, *words)
     assert outcomes(failed, "said") == {
         "h1": "returned to the earlier version: the scheduler ended: no luck"
     }, failed.stderr
@@ -68,13 +72,33 @@ def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store:
     }
 
 
-def replace_workers(cluster: Cluster, store: Store, load: Load) -> set[int]:
-    """Restart the processors, and return the pids of the new workers when they serve calls."""
-    workers = running_workers(store)
-    cluster.flowctl("restart", "network", "far", "--wait", "--timeout", "60")
-    until(lambda: running_workers(store).isdisjoint(workers), "new workers run")
-    load.flows()
-    return running_workers(store)
+def add_extension(hosts: RemoteHosts) -> None:
+    """Install a source of facts on `h2`."""
+    (packages,) = hosts.place("h2").glob("current/lib/*/site-packages")
+    info = packages / "racks-1.0.dist-info"
+    files = {
+        packages / "racks.py": "def rack(): return {'rack': 'r7'}",
+        info / "METADATA": "Name: racks\nVersion: 1.0\n",
+        info / "entry_points.txt": "[flowctl.host_facts]\nrack = racks:rack\n",
+    }
+    files[info / "RECORD"] = "".join(f"{file.relative_to(packages)},,\n" for file in files)
+    info.mkdir()
+    for file, text in files.items():
+        file.write_text(text)
+
+
+def interrupt_during_long_call(cluster: Cluster, hosts: RemoteHosts) -> None:
+    """End an upgrade while it waits for a call on `h2`, which then completes."""
+    call_id = cluster.flowctl("send", "far/second.count", '"long"').strip()
+    until(lambda: "long" in hosts.runs.read_text().split(), "the long call runs")
+    command = [sys.executable, "-m", "flowctl", "host", "upgrade"]
+    with subprocess.Popen(command, env=cluster.env, stderr=subprocess.PIPE, text=True) as upgrade:
+        assert upgrade.stderr is not None
+        assert any(call_id[:6] in line for line in upgrade.stderr)
+        upgrade.kill()
+    Path(f"{hosts.runs}.open").touch()
+    assert cluster.flowctl("result", call_id, "--wait").strip().strip('"') == "long+"
+    assert hosts.runs.read_text().split().count("long") == 1
 
 
 def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
@@ -99,23 +123,37 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
     run(released, "apply", str(hosts.recipe), "--wait", "-y")
     with cluster.control() as control:
         store = control.store
+        store.check_for_sender()
         assert store.schema()[0] < schema.required_version()
         with Load(hosts, "upgrade").send_load(cluster.env, released) as load:
-            cluster.flowctl("db", "migrate")
+            unconfirmed = cluster.invoke("host", "upgrade")
+            assert "applications first" in unconfirmed.stderr
+            assert unconfirmed.returncode == 2
+            unprepared = cluster.invoke("host", "upgrade", "@all", "127.0.0.1:1", "-y")
+            assert "not migrated" in unprepared.stderr
+            assert store.schema()[0] == PREVIOUS.schema
+
+            workers = running_workers(store)
+            fail_to_upgrade(broken, cluster, hosts, store)
+            assert store.schema()[0] == schema.required_version()
+            assert running_workers(store) == workers
             load.flows()
 
-            fail_to_upgrade(broken, cluster, hosts, store)
-            workers = replace_workers(cluster, store, load)
-            refused = flowctl(released, cluster.env, "ls", "agents")
-            assert f"needs {PREVIOUS.schema}" in refused.stderr
-
-            done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
-            assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
+            add_extension(hosts)
+            interrupt_during_long_call(cluster, hosts)
+            done = cluster.invoke("host", "upgrade", "-o", "json")
+            assert outcomes(done, "said")["h1"] == "1 worker replaced", done.stderr
             assert done.returncode == 0
             releases = outcomes(done, "release")
+            assert not store.upgrades.has_older_processes()
+            assert set(store.worker_reports.releases().values()) == {__version__}
+            until(lambda: "r7" in str(store.fleet.agent("h2")), "the extension runs")
             load.flows()
+
+            workers = running_workers(store)
+            again = cluster.invoke("host", "upgrade", "-o", "json")
+            assert outcomes(again) == {"h1": "unchanged", "h2": "unchanged"}, again.stderr
             assert running_workers(store) == workers
-            replace_workers(cluster, store, load)
 
             run(later, "db", "migrate")
             fail_to_upgrade(later, cluster, hosts, store)

@@ -4,133 +4,56 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Callable
+from functools import partial
 from typing import Annotated
 
 import typer
-from msgspec.structs import replace
 
 from flowctl import exit_codes
+from flowctl.cli.commands import host_install as install_command
+from flowctl.cli.commands import host_upgrade
 from flowctl.cli.commands.users import check_new
 from flowctl.cli.frame.completion import complete_host
-from flowctl.cli.frame.host_progress import HostProgress
+from flowctl.cli.frame.host_commands import (
+    Hosts,
+    Key,
+    Path,
+    find_targets,
+    on_each,
+    show_outcomes,
+    start_progress,
+)
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
-from flowctl.config.paths import expand
-from flowctl.errors import Refused
-from flowctl.model.synonyms import option
-from flowctl.planning.host_install import RequestedOptions, check_labels
-from flowctl.render.cluster.hosts import outcomes, passwords
-from flowctl.services.access import accounts, contexts, secret_values
-from flowctl.services.control import Control
+from flowctl.render.cluster.hosts import passwords
+from flowctl.services.access import contexts
 from flowctl.services.hosts import (
-    addresses,
-    host_groups,
+    dead_hosts,
     host_install,
     host_passwords,
-    host_upgrade,
+    host_records,
+    host_removal,
 )
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
+from flowctl.services.hosts.host_install import HostOutcome, Report
 
 app = command_app(group=True)
 
-_Work = Callable[[Control, list[HostAddress], WheelSet, HostProgress], list[HostOutcome]]
-"""An operation on the given hosts."""
-Hosts = Annotated[
-    list[str],
-    typer.Argument(
-        metavar="HOST...",
-        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
-        autocompletion=complete_host,
-    ),
-]
 AllHosts = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="[HOST]...",
-        help="All hosts that use the passwords (default: all that were installed from here).",
+        help="All hosts that use the passwords (default: all of the cluster).",
         autocompletion=complete_host,
     ),
 ]
-Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
-Path = Annotated[
-    str,
-    typer.Option(
-        "--path",
-        help="Installation folder (default: /opt/flowctl for root, else ~/.local/lib/flowctl).",
-    ),
-]
-Python = Annotated[
-    str, typer.Option("--python", help="Python interpreter on the host, 3.11 or newer.")
-]
 
-
-@app.command(
-    name="install",
-    epilog=(
-        "flowctl host install host1 host2\n"
-        "flowctl host install admin@host3:2222 --slots 8 --label zone=a"
-    ),
-)
-def install(
-    ctx: typer.Context,
-    hosts: Hosts,
-    slots: Annotated[
-        int | None,
-        typer.Option(
-            *option("slots"), min=0, help="Slots (executors) of the agent; 0: one per core."
-        ),
-    ] = None,
-    label: Annotated[
-        list[str] | None,
-        typer.Option("--label", metavar="KEY=VALUE", help="Label of the agent (repeatable)."),
-    ] = None,
-    scheduler: Annotated[
-        bool | None,
-        typer.Option("--scheduler/--no-scheduler", help="Run a scheduler on the host, too."),
-    ] = None,
-    key: Key = "",
-    path: Path = "",
-    python: Python = "",
-) -> None:
-    """Install flowctl on hosts and start an agent on each, or update an existing installation.
-
-    A host needs python3 and must accept your SSH key. Omitted options keep their current values.
-    """
-    labels = tuple(label) if label else None
-    check_labels(labels or ())
-    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        def one(host: HostAddress, report: Report) -> HostOutcome:
-            return host_install.install(control, host, requested, wheels, report)
-
-        return _each(targets, one, progress)
-
-    _deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
-
-
-@app.command(name="upgrade", epilog="flowctl host upgrade host1 host2\nflowctl host upgrade @all")
-def upgrade(ctx: typer.Context, hosts: Hosts, key: Key = "", path: Path = "") -> None:
-    """Install this version on hosts and restart their agents, one after the other.
-
-    Workers keep running. A host whose agent does not work with the new version returns to its earlier
-    version, unless a migration excludes that, and the remaining hosts are not upgraded.
-    """
-
-    def work(
-        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
-    ) -> list[HostOutcome]:
-        return host_upgrade.Upgrade(control, wheels, progress.report).run(targets, progress.end)
-
-    _deploy(ctx, hosts, {"key": key, "path": path}, work)
+app.command(name="install", epilog=install_command.EXAMPLES)(install_command.install)
+app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
 
 
 @app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
@@ -140,7 +63,7 @@ def status(
         list[str] | None,
         typer.Argument(
             metavar="[HOST]...",
-            help="Hosts or @GROUPs to check (default: all that were installed from here).",
+            help="Hosts or @GROUPs to check (default: all of the cluster).",
             autocompletion=complete_host,
         ),
     ] = None,
@@ -149,14 +72,14 @@ def status(
 ) -> None:
     """Show the state of flowctl on hosts."""
     session = session_of(ctx)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, {"key": key, "path": path})
-        with _progress(session, targets) as progress:
-            found = _each(
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
+        with start_progress(session, targets) as progress:
+            found = on_each(
                 targets, lambda host, report: host_install.status(control, host, report), progress
             )
-    _show(session, found)
+        found = host_records.after_status(control, targets, found)
+    show_outcomes(session, found)
 
 
 @app.command(
@@ -197,9 +120,8 @@ def passwd(
     """
     session = session_of(ctx)
     check_new(out)
-    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, {"key": key, "path": path})
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
         change = host_passwords.PasswordChange(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
@@ -242,12 +164,17 @@ def _report_passwords(
         raise typer.Exit(exit_codes.PARTIAL)
 
 
-@app.command(name="remove", epilog="flowctl host remove host2 --purge")
+@app.command(
+    name="remove", epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force"
+)
 def remove(
     ctx: typer.Context,
     hosts: Hosts,
     purge: Annotated[
         bool, typer.Option("--purge", help="Delete logs, environments and the files of tasks, too.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Forget hosts that are dead, or have no installation.")
     ] = False,
     key: Key = "",
     path: Path = "",
@@ -259,81 +186,14 @@ def remove(
     """
     session = session_of(ctx)
     with session.control(allow_newer=True) as control:
-        targets = _targets(control, hosts, {"key": key, "path": path})
+        targets = find_targets(control, hosts, {"key": key, "path": path})
         names = ", ".join(target.name for target in targets)
         session.confirm(f"Remove flowctl from {names}?", yes=yes)
-        with _progress(session, targets) as progress:
-            found = _each(
-                targets,
-                lambda host, report: host_install.remove(control, host, report, purge=purge),
-                progress,
-            )
-    gone = [outcome.host for outcome in found if outcome.error is None]
-    addresses.note(session.settings, (), gone=gone)
-    _show(session, found)
 
+        def one(host: HostAddress, report: Report) -> HostOutcome:
+            uninstall = partial(host_removal.remove, control, host, report, purge=purge)
+            return dead_hosts.remove_or_forget(control, host, uninstall, report, force=force)
 
-def _deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
-    """Install or upgrade hosts, and record their addresses."""
-    session = session_of(ctx)
-    with session.control(allow_newer=True) as control:
-        targets = _targets(control, words, how)
-        host_install.check_shared(session.settings, targets)
-        control.may_write()
-        host_passwords.check_complete(session.settings)
-        if own := accounts.current(control):
-            raise Refused(
-                f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
-                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
-                "see Accounts of daemons in docs/guides/accounts.md",
-            )
-        wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
-        if not wheels.secret_keys:
-            print_message(
-                session.flags,
-                "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
-            )
-        with _progress(session, targets) as progress:
-            found = work(control, targets, wheels, progress)
-    agents = {outcome.host: outcome.agent for outcome in found if outcome.agent}
-    addresses.note(
-        session.settings,
-        [replace(target, agent=agents[target.name]) for target in targets if target.name in agents],
-    )
-    _show(session, found)
-
-
-def _targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
-    """Return the hosts; options override their remembered addresses."""
-    given = {name: text for name, text in how.items() if text}
-    if "key" in given:  # stored for commands run from other folders
-        given["key"] = str(expand(given["key"]).absolute())
-    found = addresses.resolve_addresses(control.settings, host_groups.members(control, words))
-    return [replace(address, **given) for address in found]
-
-
-def _progress(session: Session, hosts: list[HostAddress]) -> HostProgress:
-    return HostProgress(session.flags, [host.name for host in hosts])
-
-
-def _each(
-    hosts: list[HostAddress],
-    act: Callable[[HostAddress, Report], HostOutcome],
-    progress: HostProgress,
-) -> list[HostOutcome]:
-    """Run an operation on all hosts at once."""
-
-    def one(host: HostAddress) -> HostOutcome:
-        return act(host, lambda line: progress.report(host.name, line))
-
-    return host_install.on_each(hosts, one, progress.report, progress.end)
-
-
-def _show(session: Session, found: list[HostOutcome]) -> None:
-    """Show the outcome for each host; exit with an error code if any failed."""
-    show_table(outcomes(found, SystemClock().now()), session.flags)
-    failed = [outcome.error for outcome in found if outcome.error is not None]
-    if failed:
-        raise typer.Exit(
-            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
-        )
+        with start_progress(session, targets) as progress:
+            found = on_each(targets, one, progress)
+    show_outcomes(session, found)

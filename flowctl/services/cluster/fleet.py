@@ -1,14 +1,19 @@
-"""Nodes, agents, deployments, workers and the leading scheduler."""
+"""Nodes, agents, deployments, workers and schedulers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
+
+from msgspec.structs import replace
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
+from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Scheduler, Worker
+from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
+from flowctl.process.systemd import START_AGENT
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
@@ -46,16 +51,15 @@ def agent(control: Control, name: str) -> Agent:
     return control.store.fleet.agent(name)
 
 
-def request_agent(control: Control, name: str, desired: Desired) -> Agent:
-    """Request that an agent run, drain or stop."""
+def request_agent(control: Control, name: str, desired: Desired, *, move: bool = False) -> Agent:
+    """Request that an agent run, drain or stop; with `move`, the work of a drained one goes to others."""
     control.may_write(Right.OPERATE)
     agent(control, name)
     verb = "resume" if desired is Desired.RUNNING else "drain"
     verb = "stop" if desired is Desired.STOPPED else verb
-    command = f"flowctl agent {verb} {name}"
-    change_log.on_agent(
-        control, name, verb, command, lambda: control.store.fleet.request_agent(name, desired)
-    )
+    command = f"flowctl agent {verb} {name}" + (" --move" if move else "")
+    request = partial(control.store.fleet.request_agent, name, desired, move=move)
+    change_log.on_agent(control, name, verb, command, request)
     return agent(control, name)
 
 
@@ -63,12 +67,19 @@ def describe_effect(found: Agent) -> str:
     """Return a sentence about the effect of a request to an agent, which may not be running."""
     desired = found.requested_status
     if found.status not in GONE:
-        return f"agent {found.name} {_NEXT[desired]}"
+        more = ", and its work moves to other agents" if found.moves_work else ""
+        return f"agent {found.name} {_NEXT[desired]}{more}"
     if desired is Desired.STOPPED:
         return f"agent {found.name} is {found.status}"
     later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
-    remedy = "flowctl up -d, or agentd on its host"
-    return f"agent {found.name} is {found.status}: it {later} when it is started ({remedy})"
+    return f"agent {found.name} is {found.status}: it {later} when it is started ({_start(found)})"
+
+
+def _start(found: Agent) -> str:
+    """Return how to start an agent again."""
+    if found.resources.is_service:
+        return f"on its host: {START_AGENT}"
+    return "flowctl up -d, or agentd on its host"
 
 
 _NEXT = {
@@ -140,6 +151,12 @@ def workers(
     return list(found)
 
 
+def with_releases(control: Control, found: Iterable[Worker]) -> list[Worker]:
+    """Return workers with their `release`."""
+    releases = control.store.worker_reports.releases()
+    return [replace(item, release=releases.get((item.name, item.pid), "")) for item in found]
+
+
 def worker(control: Control, name: str) -> Worker:
     """Return the worker with this name.
 
@@ -169,7 +186,7 @@ def kill_worker(control: Control, name: str) -> Worker:
     if host.status in GONE:
         raise Refused(
             f"cannot kill worker {name}: agent {host.name} is {host.status}",
-            remedy="flowctl up -d, or start agentd on its host",
+            remedy=_start(host),
         )
 
     def kill() -> Worker:
@@ -192,6 +209,58 @@ def agent_assignments(control: Control, agent: str) -> tuple[list[Deployment], l
     """Return the deployments and workers of an agent in all networks, also if one is selected."""
     fleet = control.store.fleet
     return list(fleet.deployments(agent=agent)), list(fleet.workers(agent=agent))
+
+
+def schedulers(control: Control) -> list[Scheduler]:
+    """Return the leader, the standbys, and the schedulers that have ended without a successor."""
+    return control.store.schedulers.schedulers()
+
+
+def scheduler(control: Control, name: str) -> Scheduler:
+    """Return the scheduler with this name, with or without its suffix.
+
+    Raises:
+        NotFound: there is none.
+    """
+    known = schedulers(control)
+    for item in known:
+        if name in (item.holder, item.name):
+            return item
+    raise NotFound("scheduler", name, near=nearest(name, [item.name for item in known]))
+
+
+def remove_scheduler(control: Control, name: str) -> None:
+    """Forget a scheduler that has ended, so that it is no longer reported as missing.
+
+    Raises:
+        NotFound: there is none.
+        Refused: it runs.
+    """
+    control.may_write(Right.OPERATE)
+    found = scheduler(control, name)
+    if found.is_running:
+        raise Refused(f"scheduler {found.name} runs", remedy=f"stop schedulerd on {found.host}")
+
+    def remove() -> None:
+        control.store.schedulers.forget(found.name)
+        command = f"flowctl delete scheduler {found.name}"
+        change_log.note(control, "remove", command, (f"scheduler/{found.name}",), "forgotten")
+
+    control.store.journal.run_locked(remove)
+
+
+def hosts(control: Control) -> list[Host]:
+    """Return the hosts that `flowctl host` manages."""
+    return control.store.hosts.hosts()
+
+
+def describe_listed_host(control: Control, agent: str) -> list[str]:
+    """Return how to remove the host of an agent that was removed, if `flowctl host` manages it."""
+    return [
+        f"its host is still in @all; to remove it: flowctl host remove {host.name} --force"
+        for host in hosts(control)
+        if host.agent_name == agent
+    ]
 
 
 def last_lease(control: Control) -> Lease | None:
