@@ -169,10 +169,13 @@ def write_json(value: Any, call: dict[str, Any]) -> bytes:
     from flowctl.portable import older_readers
     from flowctl.portable.value_files import ValueWriter
 
+    with older_readers.known_by(lambda: has_older_readers(call)):
+        return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)
+
+
+def has_older_readers(call: dict[str, Any]) -> bool:
+    """Return whether workers of 0.5.0 may read what a call sends."""
+    from flowctl.portable.older_readers import MARKER
+
     folder = call.get("values") or ""
-    with older_readers.known_by(lambda: _has_file(folder, older_readers.MARKER)):
-        return ValueWriter(folder, call["id"]).dump(value, body)
-
-
-def _has_file(folder: str, name: str) -> bool:
-    return bool(folder) and os.path.exists(os.path.join(folder, name))
+    return bool(folder) and os.path.exists(os.path.join(folder, MARKER))

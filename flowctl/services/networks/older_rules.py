@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.model.networks.flow import OnFailure, PlugSpec, ProcessorSpec
+from flowctl.model.networks.flow import OnFailure, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.cluster import older_workers
@@ -19,6 +19,9 @@ def check(control: Control, changes: Changes) -> None:
     for change in changes.of("plug"):
         if _needs_all(change.after) and not _needs_all(change.before):
             older_workers.refuse(control, f"ignore on_failure of {change.name}")
+    for change in changes.of("socket"):
+        if isinstance(change.after, SocketSpec) and change.after.with_approver:
+            older_workers.refuse(control, f"ignore with_approver of {change.name}")
 
 
 def _needs_all(plug: object) -> bool:
