@@ -17,6 +17,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from .failed_tasks import report_if_unread
 from .failures import format_frames
 from .interrupts import GRACE, interrupts
 from .wire import Wire
@@ -171,6 +172,7 @@ class EventLoop:
 
     def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
         task = asyncio.Task(coroutine, loop=loop, **options)
+        task.add_done_callback(report_if_unread)
         if self._main is not None or self.run_for_thread:
             self._parents[task] = asyncio.current_task(loop)
         return task

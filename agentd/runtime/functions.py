@@ -100,6 +100,8 @@ class Python:
         origin = origins.Origin(call["id"])
         token = origins.of_context.set(origin)
         try:
+            if self._loop is not None and "tests" not in call:
+                self.sends.waiting.send_all(self.sends.send)
             if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
                 with monitored(call):
                     outcome = self._complete(self.start(wire, call, body))
@@ -115,6 +117,12 @@ class Python:
                 self._loop, self.is_spent = None, True
             if self._state is not None:
                 self._state.restore()
+
+    def run_until_frame(self, wire: Wire) -> None:
+        """Between calls: run the event loop of async functions, if there is one, until a frame arrives."""
+        self.sends.waiting.expects_calls = True
+        if self._loop is not None:
+            self._loop.run_until_frame(wire)
 
     def reset(self) -> None:
         """Go back to the state in which loading left the process."""
@@ -170,6 +178,7 @@ class Python:
 
     def stop(self) -> None:
         """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
+        self.sends.waiting.expects_calls = False
         while self._started:
             self._started.pop().hooks.stop(self._wait)
         if application := self._application:

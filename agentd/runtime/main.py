@@ -157,8 +157,8 @@ def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
 
 def _next_frame(wire: Wire, source: Python | Command) -> tuple[int, Any, bytes] | None:
     """Wait for a frame; the event loop of async functions runs meanwhile, if there is one."""
-    if isinstance(source, Python) and (loop := source._loop):  # noqa: SLF001 - `event_loop` would create one
-        loop.run_until_frame(wire)
+    if isinstance(source, Python):
+        source.run_until_frame(wire)
     return wire.receive()
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 from typing import Any, NoReturn
@@ -11,6 +12,7 @@ from flowctl.portable import sending
 from .origins import may_act_for_running_call
 from .running_call import own_call
 from .values import write_json
+from .waiting_sends import WaitingSends
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
@@ -57,6 +59,7 @@ class Sends(sending.Dispatcher):
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
         self.django: Any = None
         """What the backend for `django.tasks` uses, if the tasks are those of Django or Celery."""
+        self.waiting = WaitingSends()
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
@@ -76,6 +79,10 @@ class Sends(sending.Dispatcher):
         from flowctl.portable.durations import to_delay, to_lifetime
 
         if (call := self.own_call()) is None:
+            # Background code often catches all errors, or ends without a trace.
+            logging.getLogger("flowctl").error(
+                "%s() was not sent: its code runs outside of a call", request.task.name
+            )
             sending.refuse_outside_call(request)
         if "batch" in call:
             call = _parent_in(call, request)
@@ -104,6 +111,12 @@ class Sends(sending.Dispatcher):
         queue = f"{self._place['network']}.{socket}"
         scope = self._key_scopes.get(socket, queue) if key else queue
         return SentCall(sent_id(call["id"], index, scope, key))
+
+    async def asend(self, request: sending.Request) -> Any:
+        """Do the same as `send`; between calls, wait for the next one."""
+        if self.running is None and os.getpid() == self._pid and self.waiting.may_wait():
+            return await self.waiting.wait(request)
+        return self.send(request)
 
     def call(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""

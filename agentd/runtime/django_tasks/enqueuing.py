@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import uuid
 from typing import Any
 
@@ -39,10 +40,12 @@ class Enqueuer:
         """
         call: Any = self._sends.own_call()
         if call is None:
-            raise RuntimeError(
+            message = (
                 f"cannot {purpose} outside of a task: while a module is imported, "
                 "in a child process, or in a thread that has outlived its task"
             )
+            logging.getLogger("flowctl").error(message)  # background code often catches all errors
+            raise RuntimeError(message)
         request = {"id": "", "retries": 0}
         outbox: Outbox = call.setdefault("outbox", Outbox(call, request, self._prefix))
         return outbox

@@ -93,7 +93,9 @@ def test_hooks_surround_each_kind_of_task_and_cannot_hide_its_failure(load: Any)
 
 @pytest.mark.parametrize("code", ["f.send()", "app.on_start(f.send)", "app.before_import(f.send)"])
 def test_a_send_outside_of_a_call_breaks_the_executor(benches: Any, code: str) -> None:
-    frame = benches(code=f"{HEAD}@app.task\ndef f(): ...\n{code}", tasks=["f"]).next()
+    bench = benches(code=f"{HEAD}@app.task\ndef f(): ...\n{code}", tasks=["f"])
+    while (frame := bench.next()).kind is Kind.OUTPUT:
+        pass
     assert frame.kind is Kind.BROKEN
     assert frame.head["message"].startswith("f() was sent outside of a call")
 

@@ -1,0 +1,97 @@
+"""Background tasks of a real executor: their sends between calls, and their failures."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from agentd.execution.frames import Kind
+from tests.executors import Bench, printed_text
+from tests.unit.agentd.test_inside_tasks import HEAD, PLACE
+
+CODE = """
+kept = []
+
+@app.task
+def other(text: str = "") -> None: ...
+
+async def waits():
+    await asyncio.sleep(0.01)
+    print("sent", (await other.asend("late")).id)
+
+async def cannot_wait():
+    await asyncio.sleep(0.01)
+    try:
+        other.send("late")
+    except RuntimeError:
+        pass
+
+async def dies():
+    1 / 0
+
+@app.task
+async def start(name: str) -> None:
+    kept.append(asyncio.create_task(globals()[name]()))
+
+@app.task
+async def handle() -> None:
+    kept.append(asyncio.create_task(dies()))
+    await asyncio.sleep(0.25)
+    await asyncio.gather(kept[-1], return_exceptions=True)
+
+@app.task
+async def join() -> None:
+    await kept[0]
+"""
+
+
+def log_until(bench: Bench, text: str) -> str:
+    log = ""
+    while text not in log:
+        log += bench.next().body.decode()
+    return log
+
+
+@pytest.fixture
+def bench(load: Any) -> Any:
+    return load(HEAD + CODE, "start", "other", "join", "handle", place=PLACE)
+
+
+@pytest.mark.parametrize("following", ["other", "join"])
+def test_asend_between_calls_belongs_to_the_next_call(bench: Bench, following: str) -> None:
+    bench.call("start", "waits")
+    log_until(bench, "other.asend() of a background task waits for the next call")
+    done = bench.call(following, {}, named=True)[-1]
+    assert [json.loads(send[3]) for send in done.head["sends"]] == [{"text": "late"}]
+
+
+def test_a_send_that_waits_at_the_end_is_logged(bench: Bench) -> None:
+    bench.call("start", "waits")
+    log_until(bench, "waits for the next call")
+    bench.send(Kind.STOP)
+    assert "other() was not sent" in log_until(bench, "cancelled before the next call")
+
+
+def test_a_refused_send_is_logged_although_its_error_is_caught(bench: Bench) -> None:
+    bench.call("start", "cannot_wait")
+    assert log_until(bench, "\n").startswith("ERROR flowctl: other() was not sent")
+
+
+@pytest.mark.parametrize("calls", [1, 4])
+def test_a_background_task_that_dies_is_logged(load: Any, calls: int) -> None:
+    bench = load(HEAD + CODE, "start", place=PLACE, calls=calls)
+    bench.call("start", "dies")
+    assert "the background task dies() has failed" in log_until(bench, "ZeroDivisionError")
+
+
+def test_a_failure_that_its_call_reads_later_is_not_logged(bench: Bench) -> None:
+    assert printed_text(bench.call("handle", {}, named=True), "error") == ""
+
+
+def test_asend_in_a_hook_does_not_wait(benches: Any) -> None:
+    bench = benches(code=f"{HEAD}{CODE}app.on_start(waits)", tasks=["other"], place=PLACE)
+    while (frame := bench.next()).kind is Kind.OUTPUT:
+        pass
+    assert frame.head["message"].startswith("other() was sent outside of a call")
