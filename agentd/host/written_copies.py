@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
-import re
 import stat
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -19,6 +18,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from agentd.provisioning.build_output import may_be_built
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.cluster.fleet import WrittenCopy
@@ -33,8 +33,6 @@ _PAUSE_FACTOR = 200
 """The pause after a search, as a multiple of the time it took."""
 _MOST_COPIES = 20
 _MOST_NAMES = 3
-_BUILD_OUTPUT = re.compile(r"(?:^|/)(?:build|target)/|\.(?:so|o|c|cpp)$|(?:^|/)_?version\.py$")
-"""What the build of a local package may leave in its folder."""
 _CLOCK_TICK = 0.02
 """Seconds by which the times of files may be behind the clock."""
 _writing = threading.Lock()
@@ -90,7 +88,7 @@ def record_build_output(cache: Path, name: str, since: float) -> None:
         built = {
             path: _original(folder / path, status)
             for path, status in _written(folder, manifest)
-            if _BUILD_OUTPUT.search(path) and status.st_ctime >= since - _CLOCK_TICK
+            if may_be_built(path) and status.st_ctime >= since - _CLOCK_TICK
         }
         if built:
             manifest.files |= built

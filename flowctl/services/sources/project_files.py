@@ -117,7 +117,7 @@ def _walk(
                 is_left_out = verdict(entry.path, is_folder, excluded)
                 if is_left_out is None:
                     is_left_out = ignored.has(entry.path, is_folder=is_folder)
-                if is_left_out or _is_environment(entry):
+                if is_left_out or is_environment(entry):
                     continue
                 if is_folder:
                     pending.append((Path(entry.path), ignored.inside(Path(entry.path))))
@@ -126,9 +126,10 @@ def _walk(
                         yield entry.path[start:], entry.stat(follow_symlinks=False)
 
 
-def _is_environment(entry: os.DirEntry[str]) -> bool:
-    return os.path.isdir(entry) and any(  # noqa: PTH112
-        os.path.lexists(f"{entry.path}/{name}") for name in _ENVIRONMENT_MARKS
+def is_environment(folder: os.PathLike[str]) -> bool:
+    """Return whether a folder is a virtual environment, or one of conda."""
+    return os.path.isdir(folder) and any(  # noqa: PTH112
+        os.path.lexists(f"{os.fspath(folder)}/{name}") for name in _ENVIRONMENT_MARKS
     )
 
 
