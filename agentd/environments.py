@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from agentd.containers import images, interpreter
 from agentd.containers.packages import install
 from agentd.execution.variables import secret_value, selected_variables
-from agentd.host import lasting_folders, written_copies
+from agentd.host import checkout_owners, lasting_folders, written_copies
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning import projects
 from agentd.provisioning.allowed_sources import check_assignment
@@ -103,8 +103,8 @@ def build(
         check_assignment(assignment, settings.allowed_sources)
         check_requirements(spec)
         with open_control(settings, name="agentd build") as control:
-            code = _fetch(assignment, control, log, clock)
             files = _lasting_folder(assignment, control)
+            code = _fetch(assignment, Path(files).name, control, log, clock)
         return replace(_environment(assignment, code, settings, log, clock), files=files)
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
@@ -115,7 +115,9 @@ def build(
         raise
 
 
-def _fetch(assignment: Assignment, control: Control, log: BuildLog, clock: Clock) -> Code:
+def _fetch(
+    assignment: Assignment, network_id: str, control: Control, log: BuildLog, clock: Clock
+) -> Code:
     """Fetch the code, and record the files of its checkout before any task runs in it."""
     source, network = assignment.processor.spec.source, assignment.processor.network
     cache, allowed = control.settings.paths.cache, control.settings.allowed_sources
@@ -129,9 +131,12 @@ def _fetch(assignment: Assignment, control: Control, log: BuildLog, clock: Clock
 
     if not source.has_checkout:
         return fetch_code(source, cache=cache, log=log, clock=clock)
+    place = partial(checkout_owners.checkout_of, control.settings.paths, network_id)
     earlier = written_copies.checkout_names(cache)
     try:
-        code = fetch_code(source, cache=cache, log=log, clock=clock, allowed=allowed, read=read)
+        code = fetch_code(
+            source, cache=cache, log=log, clock=clock, allowed=allowed, read=read, place=place
+        )
     finally:  # a repository with submodules has two checkouts
         for name in written_copies.checkout_names(cache) - earlier:
             written_copies.record_new(cache, name)
@@ -150,7 +155,7 @@ def _environment(
 ) -> BuiltEnvironment:
     spec, cache = assignment.processor.spec, settings.paths.cache
     variables = partial(selected_variables, assignment, str(settings.secret_keys))
-    needs = CodePackages(spec.source, code, cache, log, variables)
+    needs = CodePackages(spec.source, code, cache, log, variables, assignment.processor.network)
     if spec.container.image:
         return _build_container(assignment, code, needs, settings, log, clock)
     if spec.interpreter:
@@ -218,6 +223,7 @@ def prune(
     for room in ("venvs", "checkouts", "git", interpreter.FOLDER):
         removed += _prune_folder(cache / room, needed, before, clock)
     written_copies.forget_removed(cache)
+    checkout_owners.forget_removed(settings.paths, before)
     return removed
 
 

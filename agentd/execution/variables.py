@@ -50,8 +50,10 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
 
 def selected_variables(
     assignment: Assignment, key_file: str, is_selected: Callable[[str], bool]
-) -> dict[str, str]:
+) -> ExecutorVariables:
     """Return some of the variables of an executor; other secrets in `env` need no value.
+
+    All values of an `env_file` count as secret.
 
     Raises:
         Refused, Misconfigured: as `executor_variables`.
@@ -59,14 +61,17 @@ def selected_variables(
     spec, values = assignment.processor.spec, dict[str, str]()
     for file in spec.env_file:
         values |= _file_values(assignment, file.secret, key_file)
+    values = {name: value for name, value in values.items() if is_selected(name)}
+    secrets = list(values.values())
     for name, value in spec.env.items():
-        if is_selected(name):
-            values[name] = (
-                value
-                if isinstance(value, str)
-                else secret_value(assignment, value.secret, key_file)
-            )
-    return {name: value for name, value in values.items() if is_selected(name)}
+        if not is_selected(name):
+            continue
+        if isinstance(value, str):
+            values[name] = value
+        else:
+            values[name] = secret_value(assignment, value.secret, key_file)
+            secrets.append(values[name])
+    return ExecutorVariables(values, tuple(secrets))
 
 
 def _file_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from urllib.parse import quote
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from urllib.parse import quote, unquote
 
 from agentd.provisioning.git_urls import passwords
 from flowctl.model.networks.secret import MIN_LENGTH
 
-ReadVariables = Callable[[Callable[[str], bool]], Mapping[str, str]]
-"""Returns the variables of a processor whose names a function accepts, with decrypted secrets."""
+ReadVariables = Callable[[Callable[[str], bool]], tuple[Mapping[str, str], Sequence[str]]]
+"""Returns the variables of a processor whose names a function accepts, and the values that are secret."""
 _INDEX = re.compile(r"(PIP|UV)_(EXTRA_)?INDEX_URL|UV_(DEFAULT_)?INDEX")
 _LOGIN = re.compile(r"(UV_INDEX|POETRY_HTTP_BASIC)_\w+_(USERNAME|PASSWORD)")
 _REFERENCE = re.compile(r"\$\{([A-Z0-9_]+)\}")
 _USER = re.compile(r"(?<=://)[^/\s]*@")
+_PLACE = re.compile(r"://(?:[^/\s]*@)?([^/?\s]*)(\S*)")
+"""The host of an address, and its path with the query."""
+_LONG_PART = re.compile(r"[^/?&=#]{8,}")
+_TOKEN = re.compile(r"(?=[A-Za-z]*\d|.*[a-z][A-Z])[A-Za-z0-9]{16}")
+"""Letters with digits, or of mixed case, that are too many for a name."""
 _PREFIX = "FLOWCTL_BUILD_"
 """Begins the names of referenced variables, so that a file cannot make `PATH` or the like one of them."""
 
@@ -25,7 +30,9 @@ class BuildVariables:
     def __init__(self, read: ReadVariables, lines: Iterable[str]) -> None:
         """Read the variables of the tools, and those to which `lines` refer."""
         self._named = {name for line in lines for name in _REFERENCE.findall(line)}
-        self._values = read(lambda name: name in self._named or _is_of_tool(name))
+        self._values, self._secret_values = read(
+            lambda name: name in self._named or _is_of_tool(name)
+        )
 
     def environment(self) -> dict[str, str]:
         """Return the variables for the tools."""
@@ -62,7 +69,15 @@ class BuildVariables:
             if is_referenced or name.endswith("_PASSWORD") or self._is_token(name):
                 yield from (value, quote(value, safe=""))
             yield from (secret for word in value.split() for secret in passwords(word))
-        yield from (secret for index in self.indexes() for secret in passwords(index))
+        yield from (
+            secret for index in self.indexes() for secret in [*passwords(index), *tokens(index)]
+        )
+        yield from (part for value in self._secret_values for part in _address_parts(value))
+
+    @property
+    def has_login(self) -> bool:
+        """Whether the build may get packages that others cannot."""
+        return any(self.secrets())
 
     def identity(self) -> list[tuple[str, str]]:
         """Return what selects packages; a new password does not."""
@@ -75,6 +90,32 @@ class BuildVariables:
         """Return whether a variable is a user name without a password."""
         password = name.removesuffix("_USERNAME") + "_PASSWORD"
         return name.endswith("_USERNAME") and not self._values.get(password)
+
+
+def no_variables(_is_selected: Callable[[str], bool]) -> tuple[Mapping[str, str], Sequence[str]]:
+    """Read the variables of a processor that has none."""
+    return {}, ()
+
+
+def tokens(index: str) -> list[str]:
+    """Return the parts of the path and the query of an address that look like tokens.
+
+    >>> tokens("https://dl.example.org/Zq8entitlementT7/acme-production-packages/simple")
+    ['Zq8entitlementT7']
+    """
+    place = _PLACE.search(index)
+    return list(filter(_TOKEN.search, _LONG_PART.findall(place[2]))) if place else []
+
+
+def _address_parts(secret: str) -> Iterator[str]:
+    """Yield the addresses in a secret, and their long parts, which the links of an index repeat.
+
+    >>> list(_address_parts("https://me:word@example.org/lowercase/simple/"))
+    ['example.org/lowercase/simple', 'lowercase']
+    """
+    for host, rest in _PLACE.findall(secret):
+        for part in ((host + rest).rstrip("/"), *_LONG_PART.findall(rest)):
+            yield from dict.fromkeys((part, unquote(part)))
 
 
 def _is_of_tool(name: str) -> bool:

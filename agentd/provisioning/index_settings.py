@@ -9,7 +9,7 @@ import configparser
 import os
 import re
 import tomllib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -128,6 +128,17 @@ class IndexSettings:
         if extras and not self._uv_extras():
             options.append("--index-strategy=unsafe-best-match")  # the only strategy of pip
         return options, variables
+
+    def for_own_indexes(self, index: str, extras: Sequence[str]) -> dict[str, str]:
+        """Return the variables with which `uv pip` prefers the indexes of a requirements file.
+
+        uv takes a package from the first index that has it, and would ask those of the host first.
+        """
+        own = [url for url in (*extras, index) if url]
+        if not own:
+            return {}
+        variables = {"UV_INDEX": " ".join([*own, *self._variables.get("UV_INDEX", "").split()])}
+        return variables | ({"UV_DEFAULT_INDEX": index} if index else {})
 
     def for_container(self) -> tuple[dict[str, str], list[str]]:
         """Return the settings as variables, and the files and folders of this host that they name."""

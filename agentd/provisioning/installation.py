@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
+import os
 import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from agentd.provisioning import local_packages
 from agentd.provisioning.build_errors import with_indexes
+from agentd.provisioning.build_variables import tokens
 from agentd.provisioning.builds import BuildLog, run
 from agentd.provisioning.installers import Installers, Site
 from agentd.provisioning.packages import Packages
@@ -37,24 +40,36 @@ def install_on_host(
 
 def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: Clock) -> None:
     """Make `folder` a virtual environment with these packages."""
-    tools = Installers(site, folder, packages.variables.environment(), log, clock)
+    variables = packages.variables.environment() | _private_caches(site, packages.owner)
+    tools = Installers(site, folder, variables, log, clock)
     tools.make_environment(is_empty=not packages.needs_tool)
     work = folder.resolve() / "flowctl-build"
     work.mkdir(mode=0o700)
     project = packages.project
     installation = ProjectInstallation(project, tools, packages.variables, work)
+    indexes = [*project.found.addresses, *tools.settings.indexes] if packages.needs_tool else []
+    log.hide([token for index in indexes for token in tokens(index)])
     try:
         if project.needs_tool:
             installation.run()
         if packages.requirements:
             _install_requirements(tools, packages, work)
     except BuildFailed as error:
-        indexes = [*project.found.addresses, *tools.settings.indexes]
         message = with_indexes(error.message, installation.origins, indexes)
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
     local_packages.write_metadata(tools.site_packages, project.found.imported)
     shutil.rmtree(work)
     _mask_origins(tools.site_packages, log)
+
+
+def _private_caches(site: Site, network: str) -> dict[str, str]:
+    """Return the variables that give a network its own caches: tools take cached files without a login."""
+    if not network:
+        return {}
+    folder = site.tools / hashlib.sha256(f"downloads of {network}".encode()).hexdigest()[:24]
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    os.utime(folder)  # it is removed like an environment that is not used
+    return {f"{tool.upper()}_CACHE_DIR": str(folder / tool) for tool in ("pip", "uv", "poetry")}
 
 
 def _mask_origins(site: Path, log: BuildLog) -> None:

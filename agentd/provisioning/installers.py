@@ -127,9 +127,17 @@ class Installers:
         pip = [self.python, "-I", "-m", "pip"] if self._has_pip else self._pip_for(self.python)
         self.run([*pip, *_PIP_INSTALL, *arguments], INSTALLING, self.settings.for_pip(), cwd)
 
-    def uv_install(self, arguments: Sequence[str], cwd: Path = Path("/")) -> None:
-        """Install with `uv pip`, from the indexes of pip."""
+    def uv_install(
+        self,
+        arguments: Sequence[str],
+        cwd: Path = Path("/"),
+        *,
+        index: str = "",
+        extra_indexes: Sequence[str] = (),
+    ) -> None:
+        """Install with `uv pip`, from the indexes that the requirements name, and then those of pip."""
         options, variables = self.settings.for_uv_pip()
+        variables |= self.settings.for_own_indexes(index, extra_indexes)
         command = [self.uv, *_UV_INSTALL, "--python", self.python, *options]
         self.run([*command, *arguments], INSTALLING, variables, cwd)
 

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agentd.provisioning.allowed_sources import check_packages
-from agentd.provisioning.build_variables import BuildVariables, ReadVariables
+from agentd.provisioning.build_output import BUILD_FOLDERS
+from agentd.provisioning.build_variables import BuildVariables, ReadVariables, no_variables
 from agentd.provisioning.builds import BuildLog, tool_environment
 from agentd.provisioning.codefiles import package_digest
 from agentd.provisioning.git_urls import passwords
@@ -27,7 +28,6 @@ _DISTRIBUTIONS = (".whl", ".tar.gz")
 """Endings of the files that tools may find in a folder of the project."""
 _NATIVE = (".c", ".cc", ".cpp", ".cxx", ".h", ".hpp", ".pyx", ".pxd", ".pxi", ".rs", ".f90")
 """Endings of the sources of extension modules."""
-_BUILD_OUTPUT = ("build", "target", "__pycache__")
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,8 @@ class Packages:
     paths: tuple[str, ...]
     inputs: tuple[object, ...]
     """Together with `requirements`, equal for equal packages, whatever else changes in the code."""
+    owner: str = ""
+    """The network whose logins the build uses; empty if all networks may share its packages."""
 
     @property
     def needs_tool(self) -> bool:
@@ -62,10 +64,12 @@ class CodePackages:
         code: Code,
         cache: Path,
         log: BuildLog,
-        read_variables: ReadVariables = lambda _is_selected: {},
+        read_variables: ReadVariables = no_variables,
+        network: str = "",
     ) -> None:
         self._source, self._code, self._cache, self._log = source, code, cache, log
         self._read_variables = read_variables
+        self._network = network
         self._checkout = cache / "checkouts" / code.checkout
 
     def required_python(self) -> str:
@@ -96,9 +100,12 @@ class CodePackages:
         if project.needs_tool or found.imported:
             inputs.append(self._digest(project))
         inputs += variables.identity()
+        owner = self._network if variables.has_login else ""
+        if owner:
+            inputs.append(owner)
         folders = (inside(self._checkout, folder, self._log) for folder in found.folders)
         paths = [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
-        return Packages(project, own, variables, tuple(dict.fromkeys(paths)), tuple(inputs))
+        return Packages(project, own, variables, tuple(dict.fromkeys(paths)), tuple(inputs), owner)
 
     def _variables(
         self, found: Dependencies, own: Sequence[str], *, is_needed: bool
@@ -106,7 +113,7 @@ class CodePackages:
         """Return the variables of the build, and keep all passwords out of its log."""
         lines = [*own, *(line.text for lines in found.lines.values() for line in lines)]
         try:
-            variables = BuildVariables(self._read_variables if is_needed else lambda _: {}, lines)
+            variables = BuildVariables(self._read_variables if is_needed else no_variables, lines)
         except (Refused, Misconfigured) as error:
             raise BuildFailed(error.message, remedy=error.remedy) from error
         named = (*own, *found.requirements, *found.constraints, *found.addresses)
@@ -161,7 +168,7 @@ class CodePackages:
             return
         yield from (file.read_bytes() for name in _BUILD_FILES for file in sorted(place.glob(name)))
         is_imported = Path(found.home).is_relative_to(path)
-        for file in _source_files(place, skipped=_BUILD_OUTPUT):
+        for file in _source_files(place, skipped=BUILD_FOLDERS):
             if path in found.compiled or file.suffix.lower() in _NATIVE:
                 yield bytes(file.relative_to(place))
                 content = file.read_bytes()

@@ -235,8 +235,9 @@ class ProjectInstallation:
         found, tools = self._found, self._tools
         lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
         is_faster = found.tool is Tool.ANY and tools.prefers_uv
-        is_uv = is_faster or found.tool is Tool.UV_PIP or tools.requires_uv
-        install = tools.uv_install if is_uv else tools.pip_install
+        is_of_host = tools.requires_uv and not found.index
+        is_uv = is_faster or found.tool is Tool.UV_PIP or is_of_host
+        install = self._uv_install if is_uv else tools.pip_install
         if lines and found.tool is Tool.PIP:
             tools.add_seed_packages()
         main = GENERATED if GENERATED in found.lines else found.file
@@ -245,6 +246,11 @@ class ProjectInstallation:
                 self._write_requirements(file, has_hash=has_hash)
             options = ["--no-deps"] if has_hash else self._local_options(is_uv=is_uv)
             install([*options, "-r", str(self._path(main))], self._copy)
+
+    def _uv_install(self, arguments: Sequence[str], cwd: Path) -> None:
+        index = self._variables.expanded(self._found.index)
+        extras = [self._variables.expanded(url) for url in self._found.extra_indexes]
+        self._tools.uv_install(arguments, cwd, index=index, extra_indexes=extras)
 
     def _write_requirements(self, file: str, *, has_hash: bool) -> None:
         """Write a requirements file with the requirements of one kind, each at its line number."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,15 +20,17 @@ _latest: dict[str, Path] = {}
 """The last checkout of each project, from which the next one takes the files that did not change."""
 
 
-def check_out(source: Source, read: ReadBlobs, cache: Path, log: BuildLog, clock: Clock) -> Path:
-    """Return the folder with the files of the snapshot of a source.
+def check_out(
+    source: Source, read: ReadBlobs, place: Callable[[str], Path], log: BuildLog, clock: Clock
+) -> Path:
+    """Return the folder with the files of the snapshot of a source; `place` returns it for its name.
 
     Raises:
         BuildFailed: it cannot be read, or is invalid.
     """
     # To flush the disk takes seconds on a busy host. Instead, no checkout is used after a reboot.
     name = snapshots.digest_of(f"{source.snapshot} {boot_id()}".encode())[:40] + SUFFIX
-    folder, previous = cache / "checkouts" / name, _latest.get(source.project)
+    folder, previous = place(name), _latest.get(source.project)
 
     def write(work: Path) -> None:
         log.write(f"fetching snapshot {source.snapshot[:12]} of {source.project}")

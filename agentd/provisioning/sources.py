@@ -1,11 +1,11 @@
 """Get the code of a processor: a local folder, an uploaded project or a commit of a git repository.
 
-A host has one bare mirror per repository; a commit is checked out once and shared.
+A host has one bare mirror per repository; a commit is checked out once for each network.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -44,18 +44,20 @@ def fetch_code(
     clock: Clock,
     allowed: Sequence[str] = (),
     read: ReadBlobs = lambda _digests: {},
+    place: Callable[[str], Path] | None = None,
 ) -> Code:
     """Fetch the code of `source` to this host; submodules must be in `allowed` if that is not empty.
 
-    `read` returns the files of uploaded projects.
+    `read` returns the files of uploaded projects, and `place` the folder for the name of a checkout.
 
     Raises:
         BuildFailed: it cannot be fetched.
     """
+    place = place or (cache / "checkouts").joinpath
     if source.kind is SourceKind.GIT:
-        return _from_git(source, cache, log, clock, allowed)
+        return _from_git(source, cache, log, clock, allowed, place)
     if source.kind is SourceKind.PROJECT:
-        checkout = projects.check_out(source, read, cache, log, clock)
+        checkout = projects.check_out(source, read, place, log, clock)
         root = _root(checkout, source, log)
         identity = f"project {checkout.name} {source.path}"
         return Code(identity, (str(root),), source.snapshot[:40], checkout.name)
@@ -86,17 +88,22 @@ def locate_packages(
 
 
 def _from_git(
-    source: Source, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]
+    source: Source,
+    cache: Path,
+    log: BuildLog,
+    clock: Clock,
+    allowed: Sequence[str],
+    place: Callable[[str], Path],
 ) -> Code:
     url, ref = check_url(source.url), check_ref(source.commit or source.ref)
     opened = mirrors.open_mirror(url, cache=cache, log=log, clock=clock, allowed=allowed)
     with opened as mirror:
         commit, note = mirror.resolve(ref)
-        checkout = cache / "checkouts" / commit
+        checkout = place(commit)
         mirror.check_out(commit, checkout, clock=clock)
         has_submodules = bool(mirror.submodules(commit))
     if has_submodules:
-        checkout = check_out(url, commit, cache=cache, log=log, clock=clock, allowed=allowed)
+        checkout = check_out(url, commit, place, cache=cache, log=log, clock=clock, allowed=allowed)
     root = _root(checkout, source, log)
     identity = f"git {checkout.name} {source.path}"
     return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
@@ -22,13 +22,14 @@ _REMEDY = "give the agent access to it; to do without it, set `update = none` in
 def check_out(
     url: str,
     commit: str,
+    place: Callable[[str], Path],
     *,
     cache: Path,
     log: BuildLog,
     clock: Clock,
     allowed: Sequence[str] = (),
 ) -> Path:
-    """Return the folder with the files of a commit and of its submodules.
+    """Return the folder with the files of a commit and of its submodules; `place` returns it for its name.
 
     Raises:
         SourceRefused: there are `allowed` sources, and a submodule is none of them.
@@ -36,7 +37,7 @@ def check_out(
     """
     # Submodules are only checked when they are fetched.
     suffix = f"-{sha256(repr(allowed).encode()).hexdigest()[:8]}" if allowed else ""
-    folder = cache / "checkouts" / f"{commit}-submodules{suffix}"
+    folder = place(f"{commit}-submodules{suffix}")
     writer = _SubmoduleWriter(cache, log, clock, allowed)
     build_once(folder, partial(writer.write, url, commit), clock=clock)
     return folder

@@ -94,6 +94,10 @@ class Dependencies:
     constraints: list[str] = field(default_factory=list)
     addresses: list[str] = field(default_factory=list)
     """The indexes, repositories and remote files that they name."""
+    index: str = ""
+    """The index with which requirements files replace PyPI."""
+    extra_indexes: list[str] = field(default_factory=list)
+    """Their further indexes."""
     locked: dict[str, list[str]] = field(default_factory=dict)
     """The versions in the lock file of the packages that may be needed."""
     skipped: set[str] = field(default_factory=lambda: set(OWN_NAMES))

@@ -40,8 +40,8 @@ class _SourceOptions(argparse.ArgumentParser):
         super().__init__(add_help=False)
         for names in (("-r", "--requirement"), ("-c", "--constraint"), ("-f", "--find-links")):
             self.add_argument(*names, action="append", default=[])
-        indexes = ("-i", "--index-url", "--pypi-url", "--extra-index-url")
-        self.add_argument(*indexes, action="append", default=[])
+        self.add_argument("-i", "--index-url", "--pypi-url", action="append", default=[])
+        self.add_argument("--extra-index-url", action="append", default=[])
         self.add_argument("--trusted-host", action="append", default=[])
         self.add_argument("-e", "--editable")
 
@@ -106,7 +106,10 @@ class RequirementFiles:
 
     def _option_line(self, line: Line, options: argparse.Namespace, folder: str) -> Line:
         found = self._found
-        found.addresses += [*options.index_url, *options.trusted_host]
+        found.addresses += [*options.index_url, *options.extra_index_url, *options.trusted_host]
+        found.extra_indexes += options.extra_index_url
+        if options.index_url:
+            found.index = options.index_url[-1]
         for place in options.find_links:
             if _is_remote(place) or is_outside(posixpath.join(folder, place)):
                 found.addresses.append(place)

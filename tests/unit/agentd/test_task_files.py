@@ -83,6 +83,23 @@ def test_one_finding_names_all_copies_of_a_network(control: Control, project: Pa
     )
 
 
+def test_networks_with_the_same_code_have_their_own_copies(control: Control, project: Path) -> None:
+    me = control.for_user("cli")
+    first = write(checkout(control), {"invoice": ""})
+    copies.copy_network(me, "n", "staging")
+    second = Path(built(control, "staging").paths[0])
+    assert not (second / "invoice").exists()
+    (found,) = written_copies.find(control.settings.paths.cache)
+    assert (found.network, found.folder) == ("n", str(first))
+
+    renaming.rename_network(me, "n", "prod")
+    assert built(control, "prod").paths[0] == str(first)
+    (first / "invoice").unlink()
+    removed = prune(set(), settings=control.settings, clock=MUCH_LATER)
+    assert set(removed) == {first.name, second.name}
+    assert not any((control.settings.paths.data / "checkout-owners").iterdir())
+
+
 def test_the_lasting_folder_belongs_to_its_network(control: Control, project: Path) -> None:
     me, first = control.for_user("cli"), built(control).files
     apply(control, write(project, {TASKS: "def f(): return 2\n"}))

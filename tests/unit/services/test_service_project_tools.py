@@ -18,6 +18,7 @@ from agentd.provisioning.installers import find_uv
 from flowctl.errors import BuildFailed
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
+from flowctl.services.editing import copies
 from tests.needs import need_program
 from tests.package_index import PASSWORD, USER, Indexes, digest, serving
 from tests.projects import write
@@ -146,6 +147,10 @@ def test_uv_gets_the_login_of_a_locked_index_from_a_secret(
     apply(control, project, keys)
     assert origins(control) == {"own": "1.0 private"}
     assert_no_leak(control)
+    copies.copy_network(control.for_user("cli"), "n", "other")
+    secret_values.set_value(control.for_user("cli"), "other/index", "a-wrong-guess")
+    with pytest.raises(BuildFailed, match="give the login"):
+        built(control, "other")
 
 
 @pytest.mark.slow
@@ -225,6 +230,57 @@ def test_pip_reads_its_options_and_a_login_from_a_secret(
     assert not [path for path in indexes.requests if "flowctl" in path or "shop" in path]
     assert_no_leak(control)
     assert run_python(control, "import pip; print(pip.__name__)") == "pip\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("option", ["--index-url", "--extra-index-url"])
+@pytest.mark.parametrize("local", ["", "./lib"], ids=["of pip", "of uv"])
+def test_the_index_of_a_requirements_file_comes_before_those_of_uv_on_the_host(
+    control: Control,
+    project: Path,
+    indexes: Indexes,
+    monkeypatch: pytest.MonkeyPatch,
+    option: str,
+    local: str,
+) -> None:
+    indexes.add("corp", "own", "1.0")
+    indexes.add("more", "own", "1.0")
+    monkeypatch.delenv("PIP_INDEX_URL")
+    host = f'index = [{{url = "{indexes.url}/more"}}, {{url = "{indexes.url}/public", default = true}}]'
+    write(Path(os.environ["XDG_CONFIG_HOME"]), {"uv/uv.toml": host})
+    settings = '[tool.uv.sources]\nunused = {git = "file:///unused"}\n'
+    settings += '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]'
+    built_wheel = indexes.add("files", "lib", "1")
+    files = {
+        "requirements.txt": f"{option} {indexes.url}/corp\nown\n{local}",
+        "lib/pyproject.toml": pyproject(name="lib", more=settings),
+        "lib/backend.py": "import shutil\ndef build_wheel(folder, *_, **__):\n"
+        f"    shutil.copy('{built_wheel}', folder)\n    return '{built_wheel.name}'",
+    }
+    apply(control, write(project, files))
+    assert origins(control)["own"] == "1.0 corp"
+
+
+@pytest.mark.parametrize("is_secret", [True, False])
+def test_a_token_in_the_address_of_an_index_is_masked(
+    control: Control,
+    project: Path,
+    indexes: Indexes,
+    monkeypatch: pytest.MonkeyPatch,
+    is_secret: bool,
+) -> None:
+    token = "lowercase" if is_secret else "Zq8entitlementTOKEN77"
+    address = f"{indexes.url}/{token}/simple/"
+    keys = {"env": {"PIP_INDEX_URL": {"secret": "index"}}} if is_secret else {}
+    apply(control, write(project, {"pyproject.toml": pyproject("own")}), keys)
+    if is_secret:
+        secret_values.set_value(control.for_user("cli"), "n/index", address)
+    else:
+        monkeypatch.setenv("PIP_INDEX_URL", address)
+    with pytest.raises(BuildFailed, match=r"index: http.*\*\*\*") as failure:
+        built(control)
+    assert token not in str(failure.value) + Path(failure.value.log).read_text()
+    assert f"/{token}/simple/own/" in indexes.requests
 
 
 def test_variables_and_folders_must_be_allowed_sources(
