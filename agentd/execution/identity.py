@@ -45,6 +45,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     allowed_users: tuple[str, ...] = ()
     cache: str = ""
     """Folder of the environments and checkouts."""
+    cluster_variables: dict[str, str] = {}
+    """Select the cluster of the agent; see `agentd.execution.cluster_variables`."""
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
     watches_queues: bool = False

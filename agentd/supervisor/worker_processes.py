@@ -22,7 +22,7 @@ import msgspec
 
 from agentd.containers import engine
 from agentd.containers.leftovers import remove_in_background
-from agentd.execution import worker_timeouts
+from agentd.execution import cluster_variables, worker_timeouts
 from agentd.execution.identity import Identity as WorkerIdentity
 from agentd.execution.identity import read_identity
 from agentd.execution.os_user import remove_scratch
@@ -48,6 +48,7 @@ from agentd.worker.call.status_file import read_status
 from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
+from flowctl.model.networks.flow import SourceKind
 from flowctl.portable.lasting_folder import FILES_VARIABLE
 from flowctl.process import wakeup
 from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
@@ -227,7 +228,9 @@ class WorkerProcesses:
     def _write_assignment(self, command: StartWorker, token: str) -> Path:
         path, status = self._path(command.name, "json"), self._path(command.name, "status")
         status.unlink(missing_ok=True)
-        is_project = bool(command.assignment.processor.spec.source.snapshot)
+        source = command.assignment.processor.spec.source
+        is_project = bool(source.snapshot)
+        is_in_place = source.kind is SourceKind.PATH
         assignment = WorkerIdentity(
             worker=command.name,
             deployment=command.key.deployment,
@@ -248,6 +251,7 @@ class WorkerProcesses:
             allowed_sources=self._settings.allowed_sources,
             allowed_users=self._settings.allowed_users,
             cache=str(self._settings.paths.cache),
+            cluster_variables=cluster_variables.of_agent(self._settings) if is_in_place else {},
             wakeup_pipe=str(self._path(command.name, "bell")),
             watches_queues=True,
         )

@@ -17,6 +17,7 @@ from agentd.containers.setup import (
     launcher,
     python_command,
 )
+from agentd.execution import cluster_variables
 from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity
 from agentd.execution.launch import PROGRAM, spawn
@@ -159,6 +160,7 @@ def start_process(
     if gpus is None:
         return None
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
+    env |= cluster_variables.for_processor(spec, identity.cluster_variables, env)
     options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
     try:
         launch, scratch = _launcher(options, spec, identity)

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 import socket
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from flowctl.clock import boot_id
-from flowctl.config.paths import expand
-from flowctl.config.settings import Settings
 from flowctl.errors import NotFound
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import ProcessorSpec
@@ -18,7 +16,6 @@ from flowctl.services.control import Control
 from flowctl.system import procfs
 
 _ENDED = (AgentStatus.STOPPED, AgentStatus.LOST)
-_OF_FOLDERS = ("FLOWCTL_HOME", "FLOWCTL_CONFIG", "FLOWCTL_DATA", "FLOWCTL_RUN")
 
 
 @dataclass(frozen=True)
@@ -36,8 +33,6 @@ class Hosts:
     is_remote: bool = False
     """Whether the cluster has agents, but none on this machine."""
     stores_secrets: bool = True
-    cluster_variables: dict[str, str] = field(default_factory=dict)
-    """With these, a program that a task starts sends to this cluster, not to the default one."""
 
     @property
     def is_single(self) -> bool:
@@ -62,15 +57,7 @@ def read(control: Control, network: str) -> Hosts:
         is_remote=settings.shared and bool(agents) and local is None,
         stores_secrets=settings.state.startswith("sqlite:")
         or bool(control.store.secrets.encryption_keys()),
-        cluster_variables=_cluster_variables(settings),
     )
-
-
-def _cluster_variables(settings: Settings) -> dict[str, str]:
-    """Return the variables that select a cluster; its URLs are not among them, as they have passwords."""
-    folders = {name: os.environ[name] for name in _OF_FOLDERS if os.environ.get(name)}
-    found = {name: str(expand(path).absolute()) for name, path in folders.items()}
-    return found | {"FLOWCTL_CONTEXT": settings.context}
 
 
 def _applied(control: Control, network: str) -> ProcessorSpec | None:

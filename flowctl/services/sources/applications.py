@@ -78,7 +78,6 @@ class Discovery:
             self.unset |= looked_up - environ.keys()
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
-            keys["env"] |= hosts.cluster_variables
             passed = self._inherited(spec, shell, looked_up, hosts)
         else:
             passed = self._passed(spec, shell, looked_up)
@@ -139,12 +138,15 @@ class Discovery:
         files = hosts.applied.env_file if hosts.applied else ()
         if lost := [name for file in files for name in file.shell if name not in os.environ]:
             self.warnings.append(f"the tasks lose {first_of(lost, 20)}, which this shell lacks")
-        if shell and not (files or self._is_private):
+        inherited = shell_variables.inherited(shell, looked_up)
+        stored = {name for file in files for name in file.shell}
+        new = [name for name in inherited if name not in stored]
+        if new and not self._is_private:
             self.warnings.append(
                 f"tasks get all variables of this shell, stored as the secret {SHELL_SECRET}; "
-                "a recipe with `env_file` chooses them"
+                f"new there: {', '.join(new)}; a recipe with `env_file` chooses them"
             )
-        return shell_variables.inherited(shell, looked_up)
+        return inherited
 
     def _passed(self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]) -> list[str]:
         """Return the variables of the shell that an application uses and its tasks get, and report them."""

@@ -80,8 +80,10 @@ def test_one_host_runs_it_in_place_with_the_shell(
     found["modules"] = [
         str(Path.cwd() / name) for name in ("shop/a.py", "b.py", "v/site-packages/c.py")
     ]
-    spec, _ = apply(control)
-    assert (spec.env["FLOWCTL_HOME"], spec.source.watch) == (f"{Path.cwd()}/../home", ("shop",))
+    spec, plan = apply(control)
+    assert "READ_BY_A_PROGRAM" in warning(plan, "all variables of this shell")
+    assert [name for name in spec.env if name.startswith("FLOWCTL_")] == []
+    assert spec.source.watch == ("shop",)
     assert (spec.source.kind, spec.source.path) == ("path", str(Path.cwd()))
     assert (spec.python, spec.host, spec.env["PATH"]) == (sys.executable, "", "/opt/tools:/bin")
     assert "READ_BY_A_PROGRAM" in spec.env_file[0].shell
@@ -89,6 +91,8 @@ def test_one_host_runs_it_in_place_with_the_shell(
     monkeypatch.setenv("PATH", "/opt/tools:/bin")
     _, plan = apply(control)
     assert (plan.changes.is_empty, plan.warnings) == (True, ())
+    monkeypatch.setenv("ADMIN_TOKEN", "of-another-person")
+    assert "new there: ADMIN_TOKEN; " in warning(apply(control)[1], "all variables of this shell")
     monkeypatch.delenv("READ_BY_A_PROGRAM")
     assert warning(apply(control)[1], "the tasks lose READ_BY_A_PROGRAM")
 

@@ -1,0 +1,57 @@
+"""The variables by which the programs that an application starts in place send to the cluster of its agent.
+
+They contain no password. They are not stored, because a recovered network belongs to another cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from flowctl.config.contexts import DEFAULT
+from flowctl.config.settings import Settings, known_contexts, load, redact
+from flowctl.errors import FlowError
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+
+_OF_FILES = ("FLOWCTL_CONFIG", "FLOWCTL_DATA", "FLOWCTL_LOGS", "FLOWCTL_RUN", "FLOWCTL_CACHE")
+_SELECTING = {*_OF_FILES, "FLOWCTL_HOME", "FLOWCTL_CONTEXT", "FLOWCTL_STATE", "FLOWCTL_BROKER"}
+
+
+def of_agent(settings: Settings) -> dict[str, str]:
+    """Return the folders of an agent, and the context that leads to its cluster.
+
+    Without such a context, programs get the addresses without their passwords: a failed login is better
+    than a send to the default cluster.
+    """
+    if settings.allowed_sources:  # this host does not trust the code
+        return {}
+    own = settings.environment()
+    files = {name: own[name] for name in _OF_FILES}
+    for context in _context_names(settings):
+        variables = files | {"FLOWCTL_CONTEXT": context}
+        with suppress(FlowError):
+            if _addresses(load(variables)) == _addresses(settings):
+                return variables
+    return files | {"FLOWCTL_CONTEXT": DEFAULT} | _addresses(settings)
+
+
+def for_processor(
+    spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
+) -> dict[str, str]:
+    """Return those that a processor gets; none if its `declared` variables select a cluster."""
+    is_in_place = spec.source.application and spec.source.kind is SourceKind.PATH
+    is_isolated = spec.container.image or spec.run_as
+    if is_in_place and not is_isolated and _SELECTING.isdisjoint(declared):
+        return dict(offered)
+    return {}
+
+
+def _context_names(settings: Settings) -> list[str]:
+    try:
+        return [settings.context, DEFAULT, *known_contexts(settings.config)]
+    except FlowError:
+        return []
+
+
+def _addresses(settings: Settings) -> dict[str, str]:
+    return {"FLOWCTL_STATE": redact(settings.state), "FLOWCTL_BROKER": redact(settings.broker)}
