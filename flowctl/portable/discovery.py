@@ -19,6 +19,7 @@ from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
 from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.outer_paths import relative_settings
 from flowctl.portable.path_settings import path_settings
 
 _DESCRIBERS = {
@@ -50,10 +51,9 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
             report["missing"] = framework
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
+            report.update(_paths(_given_paths(environ, variables), _configuration(opened)))
             report.update(
                 databases=list(_sqlite_files()),
-                path_settings=path_settings(_given_paths(environ, variables)),
-                configuration=_configuration(opened),
                 outer_code=_outer_code(installed),
                 distributions=list(_distributions(imported)),
             )
@@ -145,6 +145,16 @@ def _distributions(imported: set[str]) -> Iterator[str]:
             re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*so,)", package.read_text("RECORD") or "")
         ):
             yield str(package.metadata["Name"])
+
+
+def _paths(given: list[str], configuration: list[str]) -> dict[str, Any]:
+    """Return the fields of the report about the paths in settings, and the files that the import has read."""
+    settings = path_settings(given)
+    return {
+        "path_settings": {name: os.path.realpath(path) for name, path in settings.items()},
+        "relative_settings": relative_settings(settings, configuration),
+        "configuration": configuration,
+    }
 
 
 def _given_paths(environ: dict[str, str], looked_up: set[str]) -> list[str]:

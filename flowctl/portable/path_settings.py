@@ -20,13 +20,23 @@ _MOST_ITEMS = 1000
 
 
 def path_settings(given: Collection[str]) -> dict[str, str]:
-    """Return the real path of each setting, without those in the absolute paths `given` by variables."""
+    """Return the path of each setting as it is written, without those in the absolute paths `given` by variables."""
     found: dict[str, str] = {}
     for name, value in _settings():
         for inner_name, text in _paths(name, value, _DEPTH):
-            if not any(f"{text}/".startswith(os.path.join(path, "")) for path in given):
-                found.setdefault(inner_name, os.path.realpath(text))
+            if not any(is_below(text, path) for path in given):
+                found.setdefault(inner_name, text)
     return found
+
+
+def is_below(path: str, folder: str) -> bool:
+    """Return whether a path is a folder, or inside of it."""
+    return f"{path}/".startswith(os.path.join(folder, ""))
+
+
+def own_modules() -> dict[str, Any]:
+    """Return the imported modules of the project by name."""
+    return {name: module for name, module in list(sys.modules.items()) if _is_own(module)}
 
 
 def _settings() -> Iterator[tuple[str, Any]]:
@@ -37,7 +47,7 @@ def _settings() -> Iterator[tuple[str, Any]]:
         for name in names:
             with suppress(Exception):  # a setting may be computed when it is read
                 yield name, getattr(django, name)
-    modules = {name: module for name, module in list(sys.modules.items()) if _is_own(module)}
+    modules = own_modules()
     for _, module in sorted(modules.items()):
         for name, value in list(vars(module).items()):
             if not name.startswith("__"):
@@ -52,7 +62,7 @@ def _is_own(module: Any) -> bool:
     return file.startswith(os.path.join(os.getcwd(), "")) and "site-packages" not in file
 
 
-def _attributes(value: Any, own_modules: Collection[str]) -> list[tuple[str, Any]]:
+def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
     """Return the settings in a Celery or Flask application, or in a class of the project or its object."""
     # Only `type` is safe with any object: `isinstance` would evaluate a lazy one.
     kind = value if issubclass(type(value), type) else type(value)
@@ -62,7 +72,7 @@ def _attributes(value: Any, own_modules: Collection[str]) -> list[tuple[str, Any
             return list(value.conf.table(with_defaults=False, censored=False).items())
         if "Flask" in bases:
             return list(value.config.items())
-        if kind.__module__ in own_modules:
+        if kind.__module__ in modules:
             return [item for item in vars(value).items() if not item[0].startswith("__")]
     except Exception:  # such as an object with slots
         return []

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 from flowctl.services.sources.probes import Report
+from flowctl.services.sources.project_files import is_environment
 from flowctl.text.formatting import first_of, printable
 
 _DOTENV = re.compile(r"\.env(?:[._-].+)?|.+\.env")
@@ -49,13 +51,13 @@ class CopyDifferences:
         return f"the import reads {first_of(files)}, which uploads leave out" if files else ""
 
     def path_settings(self) -> list[str]:
-        """Return the settings for data that would point into a copy, as `NAME (path)`."""
+        """Return the settings for data that would point into a copy or beside it, as `NAME (path)`."""
         found: dict[Path, str] = {}
         for name, path in self._data_paths():
             found.setdefault(path, name)
-        folders = found.keys() - {self._root}
+        folders = found.keys() - {self._root, *self._root.parents}
         return [
-            printable(f"{name} ({path.relative_to(self._root)})")
+            printable(f"{name} ({os.path.relpath(path, self._root)})")
             for path, name in found.items()
             if name == "MEDIA_ROOT" or not folders.intersection(path.parents)
         ]
@@ -68,7 +70,10 @@ class CopyDifferences:
         for name, text in self._report.path_settings.items():
             path = Path(text)
             is_inside = path == self._root or self._inside([text])
-            if not is_inside or text in lacking or _DOTENV.fullmatch(path.name):
+            is_beside = name in self._report.relative_settings and not path.is_relative_to(
+                self._root
+            )
+            if not (is_inside or is_beside) or text in lacking or _DOTENV.fullmatch(path.name):
                 continue
             if _WRITTEN.search(name) or path not in filled:
                 yield name, path
@@ -82,9 +87,5 @@ class CopyDifferences:
             for path in inner
             if not {"site-packages", "__pycache__", ".git"} & {*path.parts}
             and not path.parent.name.endswith((".egg-info", ".dist-info"))
-            and not any(_is_environment(root / folder) for folder in path.parents[:-1])
+            and not any(is_environment(root / folder) for folder in path.parents[:-1])
         )
-
-
-def _is_environment(folder: Path) -> bool:
-    return (folder / "conda-meta").exists() or (folder / "pyvenv.cfg").exists()

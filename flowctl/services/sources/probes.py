@@ -60,6 +60,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """Files of SQLite."""
     path_settings: dict[str, str] = {}
     """The settings whose values are paths, by name."""
+    relative_settings: list[str] = []
+    """Those whose paths leave the directory of the application, but would move with it."""
     configuration: list[str] = []
     """The files that were read, and are neither code nor part of a package or of the system."""
     outer_code: list[str] = []
