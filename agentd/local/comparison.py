@@ -44,6 +44,7 @@ from flowctl.model.calls.output_differences import (
 )
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.portable.references import full_size
+from flowctl.portable.unset_marks import without_marks
 from flowctl.system.polling import poll
 from flowctl.text.formatting import duration
 
@@ -180,7 +181,7 @@ class _SocketRun:
         finding = CallFinding(
             socket=self._sample.socket,
             call=call.message.id,
-            input=shortened(self._hide(call.message.body.decode(errors="replace"))),
+            input=shortened(self._hide(without_marks(call.message.body).decode(errors="replace"))),
             effect=Effect.SAME,
             is_beside=passed is not None,
         )

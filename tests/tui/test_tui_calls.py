@@ -238,3 +238,22 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
         await screen.until_shows("--type ValueError --tag 17 -y")
 
     ran.play(play, size=(140, 30))
+
+
+@pytest.mark.slow
+def test_an_edit_hides_the_unset_fields_and_sets_the_changed_one(ran: Home) -> None:
+    ended = stores.finished_commit(f"{0xD4:032x}", network="shop", socket="mail.do")
+    ended.given = keep(Value(b'{"cc": null, "to": "", "$flowctl_unset": ["cc", "to"]}'))
+    ran.control.store.traffic.recorder.commit([ended])
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command(f"call call/{ended.call.id}")
+        await screen.until_shows("Input")
+        await screen.press("e")
+        await screen.until_shows('run again with: {"cc": null, "to": ""}')
+        await screen.press("left", "left", *"me", "enter")
+        await screen.until_shows("runs again with a new input")
+
+    ran.play(play)
+    (message,) = queues.peek(ran.control, "shop.mail.do")
+    assert message.body == b'{"cc": null, "to": "me", "$flowctl_unset": ["cc"]}'

@@ -36,12 +36,14 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
+from flowctl.portable.unset_marks import without_marks
 from flowctl.presenters import empty_listing, kinds
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, replays
+from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
@@ -428,13 +430,13 @@ def _edit_input(control: Control, call: Call) -> Payload:
         after = in_editor(before.body.decode(), ".txt")
         return Payload(body=after.encode(), content_type=before.content_type)
     try:
-        value = json.loads(before.body)
+        value = json.loads(without_marks(before.body))
     except ValueError as error:
         raise InvalidInput(
             "the input is not text", remedy="replace it with --input @FILE"
         ) from error
     after = in_editor(json.dumps(value, indent=2, ensure_ascii=False) + "\n", ".json")
-    return calls.json_payload(after)
+    return calls.json_payload(with_marks(before.body, calls.json_payload(after).body))
 
 
 def _show_repeats(session: Session, control: Control, found: list[Repeat], done: str) -> None:

@@ -6,12 +6,10 @@ import base64
 
 from msgspec import Struct, json
 
+from flowctl.model.calls.values import ARGUMENTS as ARGUMENTS
 from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
 from flowctl.portable.references import KEY
 from flowctl.text.approval_links import hide_links_in_body
-
-ARGUMENTS = "application/x-flowctl-arguments"
-"""Content type of a JSON object of keyword arguments; the socket runs with them, without a join."""
 
 _BASE64 = "base64;"
 

@@ -8,6 +8,8 @@ from flowctl.errors import TooLarge
 from flowctl.portable.unset_marks import without_marks
 
 JSON = "application/json"
+ARGUMENTS = "application/x-flowctl-arguments"
+"""Content type of a JSON object of keyword arguments; the socket runs with them, without a join."""
 TEXT = "text/plain"
 BYTES = "application/octet-stream"
 
@@ -53,6 +55,6 @@ def check_size(value: Value) -> None:
 
 
 def unmarked_value(value: Value) -> Value:
-    """Return a result for readers without its models: JSON loses the marks of unset fields."""
-    body = without_marks(value.body) if value.content_type == JSON else value.body
+    """Return a value for readers without its models: JSON loses the marks of unset fields."""
+    body = without_marks(value.body) if value.content_type in (JSON, ARGUMENTS) else value.body
     return value if body is value.body else Value(body, value.content_type)

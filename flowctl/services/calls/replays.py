@@ -39,9 +39,11 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.unset_marks import UNSET_MARK
 from flowctl.services import waiting
 from flowctl.services.calls import reported_failures, schedules
 from flowctl.services.calls.calls import sendable
+from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
@@ -217,7 +219,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     if _is_pattern(old):
         raise _not_in_recipe(old)
     socket = control.store.flows.socket(place, network)
-    edited = edited and sendable(control, network, [edited])[0]
+    edited = edited and _sendable_edit(control, network, old, edited)
     message = new_message(
         control, old, _input_of(control, old, edited), schedules.due_of(control, old)
     )
@@ -260,7 +262,7 @@ def retry(
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
     if edited and calls:
-        (edited,) = sendable(control, present[calls[0].id][0], [edited])
+        edited = _sendable_edit(control, present[calls[0].id][0], calls[0], edited)
     found: list[Repeat] = []
     try:
         found.extend(_retry(control, calls, edited, once=once))
@@ -273,6 +275,13 @@ def retry(
                 [repeat.old for repeat in found], "", f"{plural(len(found), 'call')} sent again",
             )  # fmt: skip
     return found
+
+
+def _sendable_edit(control: Control, network: str, call: Call, edited: Payload) -> Payload:
+    """Return a new input for a call; if it is a copy with marks of unset fields, the changed ones are set."""
+    if UNSET_MARK in edited.body and (before := control.store.traffic.calls.input(call.id)):
+        edited = structs.replace(edited, body=with_marks(before.body, edited.body))
+    return sendable(control, network, [edited])[0]
 
 
 def _retry(

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.portable.unset_marks import without_marks
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.monitoring.metrics import POINTS, RECENT, Steps, TimedValue, resample
@@ -65,7 +66,11 @@ def _values(
 
 
 def _decode(body: bytes) -> object:
-    return json.loads(body) if body and decoding.depth(body) <= decoding.MAX_DEPTH else None
+    return (
+        json.loads(without_marks(body))
+        if body and decoding.depth(body) <= decoding.MAX_DEPTH
+        else None
+    )
 
 
 def _chart(name: str, found: dict[str, list[TimedValue]], end: datetime, points: int) -> Chart:

@@ -16,6 +16,7 @@ from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
+from flowctl.portable.unset_marks import without_marks
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.render.basics.lines import Line, Span
@@ -25,6 +26,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
@@ -133,9 +135,10 @@ class Repeating(View):
     class Given(Message, bubble=False):
         """The input of a call was read, or failed to be read."""
 
-        def __init__(self, target: Target, text: str, why: str = "") -> None:
+        def __init__(self, target: Target, text: str, why: str = "", body: bytes = b"") -> None:
             super().__init__()
             self.target, self.text, self.why = target, text, why
+            self.body = body
 
     def do_edit(self) -> None:
         """Read the input of the selected call."""
@@ -156,7 +159,7 @@ class Repeating(View):
                     if text
                     else "the input cannot be edited in one line; use flowctl replay --edit"
                 )
-                self.post_message(Repeating.Given(target, text, why))
+                self.post_message(Repeating.Given(target, text, why, found.body))
 
         self.main_screen.threads.submit(job)
 
@@ -173,7 +176,8 @@ class Repeating(View):
                     "input unchanged: press R to run the call again as it is"
                 )
             elif text.strip():
-                self.main_screen.action_runner.start_with(action, [target], argument=text.strip())
+                edited = with_marks(event.body, text.strip().encode()).decode()
+                self.main_screen.action_runner.start_with(action, [target], argument=edited)
 
         self.main_screen.open_prompt(
             Question(sign="run again with: ", done=on_edited, start=event.text)
@@ -183,7 +187,7 @@ class Repeating(View):
 def _editable(given: Value) -> str:
     """Return an input as one line of JSON; empty if that is not possible."""
     try:
-        text = json.dumps(json.loads(given.body), ensure_ascii=False)
+        text = json.dumps(json.loads(without_marks(given.body)), ensure_ascii=False)
     except (ValueError, RecursionError):
         return ""
     return text if len(text) <= _LONGEST else ""
