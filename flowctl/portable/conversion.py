@@ -251,18 +251,25 @@ def _tuple(parts: list[Converter]) -> Converter:
 def _mapping(cls: Any, keys: Converter, values: Converter) -> Converter:
     name = f"dict[{keys.name}, {values.name}]"
     dump_key, load_key = partial(_dump_key, keys), partial(_load_key, keys)
+    arriving = cls if cls is collections.OrderedDict else dict
 
     def dump(value: Any) -> Any:
         written = _members(name, value, dump_key, values.dump)
         if len(written) != len(value):
             raise Mismatch("two keys would become the same text; annotate one type for the keys")
+        if UNSET in written:
+            raise Mismatch(f'the key "{UNSET}" is reserved for flowctl, and would not arrive')
+        if type(value) not in (dict, arriving) and isinstance(value, dict):
+            warn_sender(
+                f"this {type(value).__name__} arrives as {arriving.__name__}; convert it before you send it"
+            )
         return written
 
     def load(value: Any) -> Any:
         if type(value) is dict and UNSET in value:
             value = {key: item for key, item in value.items() if key != UNSET}
         found = _members(name, value, load_key, values.load)
-        return cls(found) if cls is collections.OrderedDict else found
+        return found if arriving is dict else arriving(found)
 
     return Converter(
         name,

@@ -20,6 +20,8 @@ class Difference(NamedTuple):
     arrived: Any
     field: Any
     """The declaration of the innermost field of pydantic around it, or None."""
+    is_default: bool = False
+    """Whether it is in an unset field, whose value no validator may have seen."""
 
 
 def _cached(function: Callable[[Any], _T]) -> Callable[[Any], _T]:
@@ -41,6 +43,12 @@ def field_names(cls: type) -> tuple[str, ...]:
     return (*own, *model_fields(cls))
 
 
+def fields_set(model: Any) -> set[str]:
+    """Return the set in which a model of pydantic 2 or 1 notes the fields that were given."""
+    given: set[str] | None = getattr(model, "model_fields_set", None)
+    return model.__fields_set__ if given is None else given
+
+
 def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> Iterator[Difference]:
     """Yield the innermost parts that differ, and each object of a subclass.
 
@@ -59,7 +67,10 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
         yield Difference(path, sent, arrived, field)
     fields = model_fields(type(sent))
     for step, part in own.items():
-        yield from differences(part, theirs[step], path + step, fields.get(step[1:], field))
+        name = step[1:]
+        for found in differences(part, theirs[step], path + step, fields.get(name, field)):
+            is_default = name in fields and name not in fields_set(sent)
+            yield found._replace(is_default=True) if is_default else found
 
 
 def is_equal(sent: Any, arrived: Any) -> bool:

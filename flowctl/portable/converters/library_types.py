@@ -64,9 +64,7 @@ def _library(hint: Any, codec: _Codec) -> Converter:
         written = _run(codec.dump, value)
         arrived = load(written)  # models can be constructed and changed without their checks
         if found := list(differences(value, arrived)):
-            is_stable = unmarked(_run(codec.dump, arrived)) == unmarked(written)
-            for difference in found:
-                _check(difference, is_stable=is_stable)
+            _check_all(codec, found, written, arrived)
             for difference in found:
                 _warn(name, difference)
         return written
@@ -88,12 +86,24 @@ def _run(function: Callable[[Any], Any], value: Any) -> Any:
         raise _mismatch(error) from None
 
 
+def _check_all(codec: _Codec, found: list[Difference], written: Any, arrived: Any) -> None:
+    """Refuse the differences of a value, unless sending what has arrived would change nothing more."""
+    again = _run(codec.dump, arrived)
+    is_stable = unmarked(again) == unmarked(written)
+    has_defaults = any(difference.is_default for difference in found)
+    if has_defaults and not any(_has_two_names(difference.field) for difference in found):
+        # The receiver is the first to validate a default, which may change its JSON once.
+        is_stable = unmarked(_run(codec.dump, _run(codec.load, again))) == unmarked(again)
+    for difference in found:
+        _check(difference, is_stable=is_stable)
+
+
 def _check(difference: Difference, *, is_stable: bool) -> None:
     """Refuse a difference, unless the declarations of the model ask for it.
 
     A value `is_stable` if sending what has arrived would change nothing more.
     """
-    path, sent, arrived, field = difference
+    path, sent, arrived, field, _ = difference
     if isinstance(sent, float) and not math.isfinite(sent):
         raise expected("a finite number", sent).inside(path)
     cls = type(arrived)
@@ -113,18 +123,28 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
         raise Mismatch(
             f"{change}; validators run again, and must leave their result as it is", path
         )
-    is_declared = type(sent) is cls or _names(getattr(field, "annotation", None), type(sent))
     if isinstance(sent, dict) and isinstance(arrived, dict):
         raise Mismatch(f"{change}; annotate the type of the keys", path)
-    if isinstance(arrived, _JSON_TYPES) and not is_declared:
+    if isinstance(arrived, _JSON_TYPES) and not _is_declared(difference):
         raise Mismatch(f"{change}; annotate the field with its type", path)
+
+
+def _is_declared(difference: Difference) -> bool:
+    """Return whether the field names the type that is sent, or the one to which its default is converted."""
+    annotation = getattr(difference.field, "annotation", None)
+    own = type(difference.sent)
+    other = type(difference.arrived)
+    is_converted = difference.is_default and difference.arrived is not None
+    return own is other or _names(annotation, own) or (is_converted and _names(annotation, other))
 
 
 def _warn(name: str, difference: Difference) -> None:
     place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
     own = type(difference.sent).__name__
     other = type(difference.arrived).__name__
-    if own == other:
+    if difference.is_default:
+        warn_sender(f"{place}: its default arrives validated, as {other}; set `validate_default`")
+    elif own == other:
         warn_sender(f"{place} arrives changed by a serializer or validator of the model")
     else:
         warn_sender(f"{place}: this {own} arrives as {other}; annotate it with its own type only")

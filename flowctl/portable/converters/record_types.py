@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
+import inspect
 import json
 import reprlib
 import sys
 import typing
 from collections.abc import Collection
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Callable
 
 from flowctl.portable.converters import unknown_fields
@@ -202,6 +203,23 @@ def _check_construction(
             warn_sender(
                 f"{cls.__name__}.{field.name} has init=False, so it is not sent and arrives with "
                 "another value; remove init=False, or add compare=False if that is intended"
+            )
+    _warn_of_attributes(value, arrived)
+
+
+def _warn_of_attributes(value: Any, arrived: Any) -> None:
+    """Warn of the attributes beside the fields that differ; private ones count if an `InitVar` may set them."""
+    cls = type(arrived)
+    fields = {field.name for field in dataclasses.fields(cls)}
+    for name, own in getattr(value, "__dict__", {}).items():
+        if name in fields or isinstance(getattr(cls, name, None), cached_property):
+            continue
+        if name.startswith("_") and inspect.signature(cls).parameters.keys() <= fields:
+            continue
+        if any(differences(own, getattr(arrived, name, None))):
+            warn_sender(
+                f"{cls.__name__}.{name} is not a field, so it is not sent and arrives with another "
+                "value; make it a field, or the InitVar from which it is computed"
             )
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from flowctl.portable.converters.differences import SEQUENCES, field_names, model_fields
+from flowctl.portable.converters.differences import SEQUENCES, field_names, fields_set, model_fields
 from flowctl.portable.unset_marks import UNSET
 
 
 def add_marks(value: Any, written: Any) -> None:
     """Add a mark to the JSON object of each model in a value that has unset fields."""
     for model, members in _models(value, written):
-        given = _fields_set(model)
+        given = fields_set(model)
         keys = [
             _key(name, field)
             for name, field in model_fields(type(model)).items()
@@ -45,7 +45,7 @@ def restore(value: Any, written: Any) -> None:
             key = _key(name, field)
             if key not in unset:
                 continue
-            _fields_set(model).discard(name)
+            fields_set(model).discard(name)
             if members.get(key) is None and field.default is None:
                 vars(model)[name] = None  # at the sender, no validator has seen the default
 
@@ -80,11 +80,6 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
     fields = model_fields(type(value))
     keys = {name: _key(name, fields.get(name)) for name in field_names(type(value))}
     return [(getattr(value, name, None), written.get(key)) for name, key in keys.items()]
-
-
-def _fields_set(model: Any) -> set[str]:
-    given: set[str] | None = getattr(model, "model_fields_set", None)
-    return model.__fields_set__ if given is None else given  # the former is that of pydantic 1
 
 
 def _key(name: str, field: Any) -> str:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections import Counter, defaultdict
+from dataclasses import InitVar, dataclass
+from datetime import timedelta
+from decimal import Decimal
 from pathlib import Path
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
@@ -72,6 +75,40 @@ def test_validators_see_the_unset_fields_as_those_of_the_sender_did() -> None:
 
     found = converter(OneOf)
     assert found.load(found.dump(OneOf(name="Ann"))).model_fields_set == {"name"}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "default", "arrived"),
+    [
+        (pydantic.HttpUrl, "https://example.org", pydantic.HttpUrl("https://example.org/")),
+        (timedelta, 5, timedelta(seconds=5)),
+        (timedelta, pydantic.Field(default_factory=lambda: 5), timedelta(seconds=5)),
+        (list[float], ["1.5"], [1.5]),
+        (Home, {"city": "Bern"}, Home(city="Bern")),
+    ],
+)
+def test_a_default_that_was_not_validated_arrives_validated(
+    annotation: Any, default: Any, arrived: Any
+) -> None:
+    model = pydantic.create_model("Job", option=(annotation, default))
+    jobs = converter(model)
+    with pytest.warns(UserWarning, match="its default arrives validated"):
+        job = jobs.load(jobs.dump(model()))
+    assert (job.option, job.model_fields_set) == (arrived, set())
+
+
+@pytest.mark.parametrize(
+    ("annotation", "default"),
+    [
+        (Any, Decimal("1.5")),
+        (float | None, float("inf")),
+        (Annotated[int, pydantic.AfterValidator(lambda number: 2 * number)], 5),
+    ],
+)
+def test_a_default_that_would_be_falsified_is_refused(annotation: Any, default: Any) -> None:
+    model = pydantic.create_model("Job", option=(annotation, default))
+    with pytest.raises(TypeError, match="option"):
+        converter(model).dump(model())
 
 
 class Cat(pydantic.BaseModel):
@@ -211,3 +248,27 @@ def test_numbers_of_numpy_are_sent_as_numbers() -> None:
         flow.load(app)
         handle = flow.send("tasks.spread", {"id": np.int64(1), "text": "a"})
         assert handle.result() == "1 a"
+
+
+@dataclass
+class Price:
+    net: int
+    vat: InitVar[int] = 0
+
+    def __post_init__(self, vat: int) -> None:
+        self._gross = self.net + vat
+
+
+def test_an_attribute_from_an_init_var_is_warned_of_if_it_changes() -> None:
+    assert converter(Price).dump(Price(100)) == {"net": 100}
+    with pytest.warns(UserWarning, match="Price._gross is not a field"):
+        converter(Price).dump(Price(100, 19))
+
+
+@pytest.mark.parametrize("annotation", [Any, dict[str, int]])
+def test_a_dict_that_would_change_is_refused_or_warned_of(annotation: Any) -> None:
+    with pytest.raises(TypeError, match="is reserved"):
+        converter(annotation).dump({"$flowctl_unset": 1})
+    for value in (Counter(a=1), defaultdict(int, a=1)):
+        with pytest.warns(UserWarning, match=f"this {type(value).__name__} arrives as dict"):
+            assert converter(annotation).dump(value) == {"a": 1}
