@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import logging
 import os
 import sys
 import types
@@ -17,9 +18,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from .failed_tasks import report_if_unread
-from .failures import format_frames
+from . import origins
+from .failures import failure_of, format_frames
 from .interrupts import GRACE, interrupts
+from .running_call import own_call
 from .wire import Wire
 
 _TEMPORARY = (asyncio.AbstractEventLoop, asyncio.Handle, types.TracebackType)
@@ -32,6 +34,8 @@ _LONG_PAUSE = 0.01
 """Seconds after which a loop that did not run catches up."""
 _CATCH_UP_TURNS = 10
 """Turns of the loop in which the end of a connection reaches its pool, also through TLS."""
+_READ_TIMEOUT = 0.1
+"""Seconds in which other code may still read the exception of a task."""
 
 
 class EventLoop:
@@ -172,7 +176,7 @@ class EventLoop:
 
     def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
         task = asyncio.Task(coroutine, loop=loop, **options)
-        task.add_done_callback(report_if_unread)
+        task.add_done_callback(_report_if_unread)
         if self._main is not None or self.run_for_thread:
             self._parents[task] = asyncio.current_task(loop)
         return task
@@ -207,6 +211,32 @@ class EventLoop:
                 task.cancel()
             self.loop.run_until_complete(asyncio.wait(tasks, timeout=left))
         return True
+
+
+def _report_if_unread(task: Any) -> None:
+    """Log the exception of an ended task soon, unless code reads it; its call has time until it ends.
+
+    asyncio does that only when it deletes a task, which never happens while the code refers to it.
+    """
+    if _is_unread(task):
+        task.get_loop().call_later(_READ_TIMEOUT, _report, weakref.ref(task))
+
+
+def _report(reference: weakref.ref[Any]) -> None:
+    task: Any = reference()
+    if not _is_unread(task):
+        return
+    origin = origins.of_context.get()
+    if own_call() or (origin and not origin.has_ended):
+        _report_if_unread(task)
+        return
+    name = getattr(task.get_coro(), "__qualname__", task.get_name())
+    traceback = failure_of(task.exception())["traceback"].rstrip()
+    logging.getLogger("flowctl").error("the background task %s() has failed\n%s", name, traceback)
+
+
+def _is_unread(task: Any) -> bool:
+    return bool(getattr(task, "_log_traceback", False))  # asyncio has no public name for it
 
 
 def background_tasks(roots: list[Any], hidden: Iterable[Any] = ()) -> set[Any]:

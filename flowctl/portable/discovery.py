@@ -19,8 +19,7 @@ from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
 from flowctl.portable.lasting_folder import FILES_VARIABLE
-from flowctl.portable.outer_paths import relative_settings
-from flowctl.portable.path_settings import path_settings
+from flowctl.portable.path_settings import path_settings, relative_settings
 
 _DESCRIBERS = {
     "celery": "flowctl.portable.celery.description",

@@ -43,12 +43,12 @@ from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, replays
-from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures
+from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text import texts
 from flowctl.text.formatting import harmless, plural
 

@@ -43,13 +43,13 @@ from flowctl.portable.unset_marks import UNSET_MARK
 from flowctl.services import waiting
 from flowctl.services.calls import reported_failures, schedules
 from flowctl.services.calls.calls import sendable
-from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_pages, tags
+from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text.formatting import plural
 
 _FAR = 10_000

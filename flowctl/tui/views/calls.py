@@ -26,11 +26,11 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import calls, queued, replays
-from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures, replay_plans
+from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read

@@ -15,9 +15,9 @@ from flowctl.portable.conversion import converter
 from flowctl.portable.unset_marks import UNSET, unmarked
 from flowctl.render.calls.call_tables import body_text
 from flowctl.services.calls import replays
-from flowctl.services.calls.edited_inputs import with_marks
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from flowctl.services.values.edited_inputs import with_marks
 from tests.stores import apply, finished_commit, shop
 
 
