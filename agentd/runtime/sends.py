@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from flowctl.portable import sending
@@ -57,6 +59,7 @@ class Sends(sending.Dispatcher):
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
         self.django: Any = None
         """What the backend for `django.tasks` uses, if the tasks are those of Django or Celery."""
+        self.waiting = WaitingSends()
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
@@ -76,6 +79,10 @@ class Sends(sending.Dispatcher):
         from flowctl.portable.durations import to_delay, to_lifetime
 
         if (call := self.own_call()) is None:
+            # Background code often catches all errors, or ends without a trace.
+            logging.getLogger("flowctl").error(
+                "%s() was not sent: its code runs outside of a call", request.task.name
+            )
             sending.refuse_outside_call(request)
         if "batch" in call:
             call = _parent_in(call, request)
@@ -104,6 +111,12 @@ class Sends(sending.Dispatcher):
         queue = f"{self._place['network']}.{socket}"
         scope = self._key_scopes.get(socket, queue) if key else queue
         return SentCall(sent_id(call["id"], index, scope, key))
+
+    async def asend(self, request: sending.Request) -> Any:
+        """Do the same as `send`; between calls, wait for the next one."""
+        if self.running is None and os.getpid() == self._pid and self.waiting.may_wait():
+            return await self.waiting.wait(request)
+        return self.send(request)
 
     def call(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""
@@ -144,3 +157,55 @@ class Sends(sending.Dispatcher):
         if prefix and declared and place["processor"].endswith(f"-{declared}"):
             prefix = place["processor"][: -len(declared)]  # longer in the copy of a copy
         return f"{prefix}{task.socket}"
+
+
+class WaitingSends:
+    """The `asend` of background tasks between calls: a message needs a call, so it waits for the next one."""
+
+    def __init__(self) -> None:
+        self.expects_calls = False
+        """Whether a next call may come; a hook that waited for one would never end."""
+        self._requests: dict[Any, sending.Request] = {}
+        """By the future that their sender awaits."""
+        self._is_reported = False
+
+    def may_wait(self) -> bool:
+        """Return whether this coroutine is a background task in the loop of the executor."""
+        import asyncio  # it takes time to load
+
+        if not self.expects_calls or threading.current_thread() is not threading.main_thread():
+            return False
+        cancelling = getattr(asyncio.current_task(), "cancelling", None)  # from Python 3.11 on
+        return not (cancelling and cancelling())
+
+    async def wait(self, request: sending.Request) -> Any:
+        """Return the handle of a message when a call has taken it."""
+        import asyncio
+
+        if not self._is_reported:
+            self._is_reported = True
+            logging.getLogger("flowctl").warning(
+                "%s.asend() of a background task waits for the next call of this executor, "
+                "and is sent only if that succeeds",
+                request.task.name,
+            )
+        future = asyncio.get_running_loop().create_future()
+        self._requests[future] = request
+        try:
+            return await future
+        finally:
+            if self._requests.pop(future, None):
+                logging.getLogger("flowctl").error(
+                    "%s() was not sent: its background task was cancelled before the next call",
+                    request.task.name,
+                )
+
+    def send_all(self, send: Callable[[sending.Request], Any]) -> None:
+        """Send for the waiting tasks, which do not run during a plain function."""
+        for future in list(self._requests):
+            if future.cancelled():
+                continue
+            try:
+                future.set_result(send(self._requests.pop(future)))
+            except Exception as error:
+                future.set_exception(error)
