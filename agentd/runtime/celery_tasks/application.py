@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import signal
 import threading
@@ -91,10 +92,12 @@ class Application:
         if run is None and only is not None and may_act_for_running_call():
             run = only
         if run is None or run.has_ended or os.getpid() != self._pid:
-            raise RuntimeError(
+            message = (
                 f"cannot {purpose} outside of a task: while a module is imported, in a worker signal, "
                 "in a child process, or in a thread that has outlived its task"
             )
+            logging.getLogger("flowctl").error(message)  # background code often catches all errors
+            raise RuntimeError(message)
         return run
 
     def run(self, value: Any, call: dict[str, Any], body: bytes) -> Outcome:

@@ -150,7 +150,7 @@ def _strict_json(body: str | bytes) -> Any:
             json.dumps(value, ensure_ascii=False).encode()
     except ValueError:
         return None
-    return None if '"$flowctl"' in text else value
+    return None if '"$flowctl' in text else value
 
 
 def untagged(value: Any) -> Any:
