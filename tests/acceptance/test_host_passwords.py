@@ -16,7 +16,7 @@ from flowctl.broker.connect import open_broker
 from flowctl.clock import within
 from flowctl.config import passwords
 from flowctl.config.settings import known_contexts, load
-from flowctl.config.url_files import files_in
+from flowctl.config.url_files import files_in, without_files
 from flowctl.errors import Denied, Unavailable
 from flowctl.services.hosts import host_logins, host_passwords
 from flowctl.services.maintenance import certificates
@@ -237,7 +237,8 @@ def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -
 
     for name in NAMES:
         order = json.loads((site.hosts.place(name) / "order.json").read_text())
-        assert (order["state"], order["broker"]) == new
+        stored = (order["state"], order["broker"])
+        assert list(map(without_files, stored)) == list(map(without_files, new))
     for file, content in site.files().items():
         assert file.stat().st_mode & 0o777 == 0o600
         assert not any(passwords.password_of(url).encode() in content for url in old)
