@@ -18,7 +18,6 @@ from agentd.execution.identity import Identity
 from agentd.execution.worker_timeouts import current
 from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.backup_reports import BackupReporter
-from agentd.worker.older_marker import OlderMarker
 from agentd.worker.provided_queues import provide
 from flowctl.broker.base import QueueSpec
 from flowctl.clock import host_offset
@@ -81,7 +80,8 @@ class AssignmentWatcher:
         """The position that was confirmed last, and when."""
         self._on_error = on_error
         self._backups = BackupReporter(control, identity)
-        self._older = OlderMarker(control, identity)
+        self.on_check: Callable[[Assignment | None], None] = lambda _assignment: None
+        """Called in this thread at each check, and before an assignment is reported."""
         self._revision = -1
         self._listed = 0.0
         self._renewed = 0.0
@@ -125,7 +125,7 @@ class AssignmentWatcher:
             self._renew()
             self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
             self._follow()
-            self._older.follow(self._last)
+            self.on_check(self._last)
             self._save_tasks()
         except Unavailable as error:
             self._report(str(error))
@@ -200,7 +200,7 @@ class AssignmentWatcher:
             return
         prepared, self._prepared = self._prepared, None
         assignment = prepared[1] if prepared and prepared[0] == revision else self._read()
-        self._older.follow(assignment)
+        self.on_check(assignment)
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
         if assignment is not None and not self._provide(assignment):

@@ -31,6 +31,7 @@ from agentd.worker.executors.executor_setup import (
     value_folder,
 )
 from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.older_marker import OlderMarker
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
@@ -111,6 +112,7 @@ class Worker:
         self._consumer = self._make_consumer(control)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
+        self._watcher.on_check = OlderMarker(control, self._identity).follow
         self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._committer = self._make_committer(control)
         self._values = ValueTransfers(

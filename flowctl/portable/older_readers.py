@@ -12,22 +12,22 @@ from typing import Callable, Iterator
 
 MARKER = "older-readers"
 """The name by which a worker tells its executors, in their folder of values."""
-_ask: ContextVar[Callable[[], bool]] = ContextVar("ask", default=lambda: False)
+_query: ContextVar[Callable[[], bool]] = ContextVar("query", default=lambda: False)
 
 
 @contextmanager
-def known_by(ask: Callable[[], bool]) -> Iterator[None]:
+def known_by(query: Callable[[], bool]) -> Iterator[None]:
     """Let `exist` return the result of a function."""
-    token = _ask.set(ask)
+    token = _query.set(query)
     try:
         yield
     finally:
-        _ask.reset(token)
+        _query.reset(token)
 
 
 def exist() -> bool:
     """Return whether a worker of 0.5.0 may read what is written now."""
-    return _ask.get()()
+    return _query.get()()
 
 
 def refusal(what: str) -> ValueError:
