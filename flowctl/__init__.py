@@ -9,13 +9,14 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from flowctl.authoring import Route
-    from flowctl.client import Flow, Handle, LocalFlow, funnel, parallel, pipeline, segment
+    from flowctl.client import Flow, LocalFlow, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
-    from flowctl.portable.app import App, Context, Task
-    from flowctl.portable.attempts import Fail, Retry
-    from flowctl.portable.file_copies import FileCopy
+    from flowctl.portable.formats.file_copies import FileCopy
+    from flowctl.portable.tasks.app import App, Context, Task
     from flowctl.portable.tasks.approvals import Approved
+    from flowctl.portable.tasks.attempts import Fail, Retry
     from flowctl.portable.tasks.compositions import Composition
+    from flowctl.portable.tasks.handles import Handle
 
 __version__ = "0.6.0"
 __all__ = [
@@ -42,20 +43,20 @@ __all__ = [
 ]
 
 _PLACES = {
-    "App": "flowctl.portable.app",
+    "App": "flowctl.portable.tasks.app",
     "Approved": "flowctl.portable.tasks.approvals",
     "CallFailed": "flowctl.errors",
     "Composition": "flowctl.portable.tasks.compositions",
-    "Context": "flowctl.portable.app",
-    "Fail": "flowctl.portable.attempts",
-    "FileCopy": "flowctl.portable.file_copies",
+    "Context": "flowctl.portable.tasks.app",
+    "Fail": "flowctl.portable.tasks.attempts",
+    "FileCopy": "flowctl.portable.formats.file_copies",
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",
-    "Handle": "flowctl.client",
+    "Handle": "flowctl.portable.tasks.handles",
     "LocalFlow": "flowctl.client",
-    "Retry": "flowctl.portable.attempts",
+    "Retry": "flowctl.portable.tasks.attempts",
     "Route": "flowctl.authoring",
-    "Task": "flowctl.portable.app",
+    "Task": "flowctl.portable.tasks.app",
     "TimedOut": "flowctl.errors",
     "funnel": "flowctl.client",
     "parallel": "flowctl.client",

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from flowctl.forking import Lock
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 
 T = TypeVar("T")
 MAX_DEPTH = 250

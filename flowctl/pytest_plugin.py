@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 import pytest
 
 from flowctl.config import cluster_use
-from flowctl.portable import sending
+from flowctl.portable.tasks import sending
 
 if TYPE_CHECKING:
     from flowctl.client import LocalFlow

@@ -19,7 +19,7 @@ from functools import cache
 from pathlib import Path
 
 from flowctl.errors import Denied
-from flowctl.portable.lasting_folder import IN_HOME
+from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.system import procfs
 from flowctl.text.formatting import first_of
 

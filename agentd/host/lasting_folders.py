@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
-from flowctl.portable.lasting_folder import IN_HOME
+from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.services.control import Control
 
 FOLDER = "files"

@@ -43,8 +43,8 @@ from flowctl.model.calls.output_differences import (
     shortened,
 )
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.portable.references import full_size
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.references import full_size
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.system.polling import poll
 from flowctl.text.formatting import duration
 

@@ -52,8 +52,8 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
-from flowctl.portable import sending
-from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.services.control import Control, current_user
 from flowctl.services.local.imported_code import is_imported
 

@@ -21,7 +21,7 @@ from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
-from flowctl.portable import sending
+from flowctl.portable.tasks import sending
 
 log = logging.getLogger("flowctl")
 

@@ -25,7 +25,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.portable.references import KEY, full_size
+from flowctl.portable.formats.references import KEY, full_size
 from flowctl.services.values.payloads import self_contained
 
 _LEAST_LOAD_LIMIT = 30.0

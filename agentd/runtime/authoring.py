@@ -19,9 +19,9 @@ _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
 _REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.django", "flowctl.errors")
 _COMPOSITIONS = "flowctl.portable.tasks.compositions"
 _PORTABLE = {
-    **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
-    **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
-    "FileCopy": "flowctl.portable.file_copies",
+    **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.tasks.app"),
+    **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.tasks.attempts"),
+    "FileCopy": "flowctl.portable.formats.file_copies",
     "Approved": "flowctl.portable.tasks.approvals",
     "Composition": _COMPOSITIONS,
 }

@@ -10,9 +10,9 @@ import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sized
 from typing import Any
 
-from flowctl.portable.hooks import run_task
-from flowctl.portable.scalar_types import Mismatch
-from flowctl.portable.signatures import Signature
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.tasks.hooks import run_task
+from flowctl.portable.tasks.signatures import Signature
 
 from .failures import failure_of
 from .outcome_frames import send_outcome

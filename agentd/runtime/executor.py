@@ -28,7 +28,7 @@ if __name__ == "__main__":
     if sys.argv[1] == "discover":
         load("process").activate_environment()
         load("authoring").provide_flowctl()
-        importlib.import_module("flowctl.portable.discovery").main(*sys.argv[2:])
+        importlib.import_module("flowctl.portable.applications.discovery").main(*sys.argv[2:])
     sys.exit(load("main").main())
 elif __name__ == "__child__":  # a Python of an environment that the agent built, started by a task
     _folders = os.environ.get("FLOWCTL_IMPORT_PATH", "").split(os.pathsep)
@@ -36,5 +36,5 @@ elif __name__ == "__child__":  # a Python of an environment that the agent built
     load("authoring").provide_flowctl()
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
     load("authoring").provide_flowctl()
-    _sending = importlib.import_module("flowctl.portable.sending")
+    _sending = importlib.import_module("flowctl.portable.tasks.sending")
     _sending.install(_sending.Refusing())

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 _SOURCE = 64 << 10
 """Characters of a function's source that are reported."""
-_APPS = "flowctl.portable.app"
+_APPS = "flowctl.portable.tasks.app"
 
 
 class Python:

@@ -50,7 +50,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     if setup.get("packages"):
         site.addsitedir(setup["packages"])  # for its .pth files
     sys.argv[:] = [setup.get("module") or "processor"]
-    from flowctl.portable import (
+    from flowctl.portable.tasks import (
         sending,  # first: it adds `App` to an installed flowctl that is older
     )
 

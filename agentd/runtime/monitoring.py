@@ -33,7 +33,7 @@ def report(error: BaseException) -> None:
     """Pass an exception to Sentry, unless it is a `Retry` or a cancellation."""
     if SENTRY not in sys.modules:
         return
-    from flowctl.portable.attempts import Retry
+    from flowctl.portable.tasks.attempts import Retry
 
     if not isinstance(error, Exception):  # an async function is cancelled at its timeout
         error = (own_call() or interrupts).error or error
@@ -58,7 +58,7 @@ def _span(context: Any, traceparent: str) -> Any:
     trace: Any = sys.modules.get(OPENTELEMETRY)
     if not hasattr(trace, "use_span"):
         return nullcontext()
-    from flowctl.portable.derived_ids import span_id, trace_of
+    from flowctl.portable.tasks.derived_ids import span_id, trace_of
 
     trace_id, _, is_sampled = trace_of(context.run_id, traceparent)
     ids = int(trace_id, 16), int(span_id(context.call_id), 16)

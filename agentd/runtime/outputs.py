@@ -144,7 +144,7 @@ class Emitter:
 
     def _compose(self, composition: Any, generator: bool) -> Outcome:
         """Return the outcome of a function that returns a composition."""
-        from flowctl.portable import sending
+        from flowctl.portable.tasks import sending
 
         if generator or self._offered.keys() & {"plugs", "routes"}:
             raise Fault(

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from flowctl.portable import sending
+from flowctl.portable.tasks import sending
 
 from .origins import may_act_for_running_call
 from .running_call import own_call
@@ -75,8 +75,8 @@ class Sends(sending.Dispatcher):
 
     def send(self, request: sending.Request) -> SentCall:
         """Add a message to the outcome of the running call."""
-        from flowctl.portable.derived_ids import sent_id  # their imports take time
-        from flowctl.portable.durations import to_delay, to_lifetime
+        from flowctl.portable.tasks.derived_ids import sent_id  # their imports take time
+        from flowctl.portable.tasks.durations import to_delay, to_lifetime
 
         if (call := self.own_call()) is None:
             # Background code often catches all errors, or ends without a trace.

@@ -8,12 +8,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from flowctl.portable import app
 from flowctl.portable.converters import unknown_fields
-from flowctl.portable.hooks import run_task
-from flowctl.portable.scalar_types import Converter, Mismatch
-from flowctl.portable.signatures import Signature, arguments_of, by_position, schema_of
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.tasks import app
 from flowctl.portable.tasks.compositions import Composition
+from flowctl.portable.tasks.hooks import run_task
+from flowctl.portable.tasks.signatures import Signature, arguments_of, by_position, schema_of
 
 from .authoring import Route
 from .outputs import PLAIN, is_route

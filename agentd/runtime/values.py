@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 JSON, BYTES = "application/json", "application/octet-stream"
 MARK, LARGE = b'"$flowctl"', 1 << 20
-"""As in `flowctl.portable.references`, which is loaded only if a call needs it."""
+"""As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
 
 
 class Fault(Exception):
@@ -89,7 +89,7 @@ def read_value(
 
 def _read_marked(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
     """Return a value with references or marks of unset fields."""
-    from flowctl.portable.unset_marks import without_marks
+    from flowctl.portable.formats.unset_marks import without_marks
 
     if MARK in body:
         return _read_references(body, call, keeps_marks)
@@ -98,8 +98,8 @@ def _read_marked(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
 
 def _read_references(body: bytes, call: dict[str, Any], keeps_marks: bool) -> Any:
     """Return a value with references; `send_outcome` deletes the files that the function got."""
-    from flowctl.portable.references import id_prefix
-    from flowctl.portable.value_files import FETCHED, ValueReader
+    from flowctl.portable.formats.references import id_prefix
+    from flowctl.portable.formats.value_files import FETCHED, ValueReader
 
     folder = call.get("values") or None
     if "reader" not in call:
@@ -166,8 +166,8 @@ def write_json(value: Any, call: dict[str, Any]) -> bytes:
     body = text.encode()
     if body and len(body) <= LARGE and '"$flowctl_unset"' not in text:
         return body
-    from flowctl.portable import older_readers
-    from flowctl.portable.value_files import ValueWriter
+    from flowctl.portable.formats import older_readers
+    from flowctl.portable.formats.value_files import ValueWriter
 
     with older_readers.known_by(lambda: has_older_readers(call)):
         return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)
@@ -175,7 +175,7 @@ def write_json(value: Any, call: dict[str, Any]) -> bytes:
 
 def has_older_readers(call: dict[str, Any]) -> bool:
     """Return whether workers of 0.5.0 may read what a call sends."""
-    from flowctl.portable.older_readers import MARKER
+    from flowctl.portable.formats.older_readers import MARKER
 
     folder = call.get("values") or ""
     return bool(folder) and os.path.exists(os.path.join(folder, MARKER))

@@ -49,7 +49,7 @@ from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.model.networks.flow import SourceKind
-from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.process import wakeup
 from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
 from flowctl.system.files import write_atomically

@@ -24,7 +24,7 @@ from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
 from flowctl.failpoints import reach
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.messages import Failure
-from flowctl.portable.references import MARK, SIGN, full_size, ids_in
+from flowctl.portable.formats.references import MARK, SIGN, full_size, ids_in
 from flowctl.services.control import Control
 from flowctl.services.values.transfers import RENEWAL, delete_expired
 from flowctl.system.backoff import Backoff

@@ -30,7 +30,7 @@ from flowctl.model.calls.values import NULL, unmarked_value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.references import MARK
+from flowctl.portable.formats.references import MARK
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.missing_calls import MissingCall

@@ -8,7 +8,7 @@ from flowctl.model.calls.approvals import MAX_COMMENT
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
-from flowctl.portable.tags import MAX_TAGS, NAME
+from flowctl.portable.tasks.tags import MAX_TAGS, NAME
 from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]

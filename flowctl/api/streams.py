@@ -21,7 +21,7 @@ from flowctl.errors import CallFailed, FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.values import JSON, NULL, Value, unmarked_value
 from flowctl.model.cluster.event_documents import EventDocument
-from flowctl.portable.references import MARK
+from flowctl.portable.formats.references import MARK
 from flowctl.services.calls import calls
 from flowctl.services.calls.streams import StreamReader
 from flowctl.services.control import Control

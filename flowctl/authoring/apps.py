@@ -8,13 +8,13 @@ from functools import partial
 from typing import Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
-from flowctl.authoring.options import NetworkOptions, ProcessorOptions, SocketOptions
 from flowctl.authoring.values import DecoratedFunction, Member, Values, import_place, network_values
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import SOURCELESS
-from flowctl.portable.app import App, Task
 from flowctl.portable.converters.record_types import check_names
-from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.options import NetworkOptions, ProcessorOptions, SocketOptions
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__
 _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__

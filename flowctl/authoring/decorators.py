@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, Unpack, overload
 
-from flowctl.authoring.options import (
+from flowctl.errors import InvalidInput
+from flowctl.portable.tasks.options import (
     NetworkOptions,
     PlugOptions,
     ProcessorOptions,
     SocketOptions,
 )
-from flowctl.errors import InvalidInput
 
 Class = TypeVar("Class", bound=type)
 Function = TypeVar("Function", bound=Callable[..., Any])

@@ -9,7 +9,7 @@ from pathlib import PurePath
 from typing import Any
 
 from flowctl.errors import Problem
-from flowctl.portable.app import App, Task
+from flowctl.portable.tasks.app import App, Task
 
 
 def of_task(task: Task[..., Any]) -> str:

@@ -13,10 +13,10 @@ from typing import Any
 from flowctl.authoring.positions import of_plug, of_task
 from flowctl.authoring.schema_fit import Schema, misfit, obstacle
 from flowctl.model.calls import field_paths
-from flowctl.portable.app import App, Task
-from flowctl.portable.conversion import list_of
-from flowctl.portable.scalar_types import Converter
-from flowctl.portable.signatures import schema_of
+from flowctl.portable.converters.conversion import list_of
+from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.signatures import schema_of
 
 _MANY = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
@@ -96,10 +96,10 @@ def _path_mistakes(task: Task[..., Any]) -> Iterator[str]:
         if reason := _path_obstacle(path, named):
             yield f'`{key}` "{path}" cannot match its input: {reason}'
     join = task.recipe_keys.get("join")
-    path = join.get("by") if isinstance(join, Mapping) else None
+    path = join.get("by", "") if isinstance(join, Mapping) else ""
     for name, converter in named.items() if path and path != "run" else ():
         is_required = name not in task.signature.keyword_defaults
-        if is_required and (reason := _path_obstacle(str(path), {name: converter})):
+        if is_required and (reason := _path_obstacle(path, {name: converter})):
             yield f'`join.by` "{path}" cannot match the argument {name}: {reason}'
 
 
@@ -122,6 +122,6 @@ def _path_obstacle(path: str, parameters: Mapping[str, Converter]) -> str:
     if steps and steps[0] in schemas:
         reasons.insert(0, obstacle(schemas[steps[0]], steps[1:]))
     elif len(schemas) != 1:
-        fields = {name: {} for name in schemas} or {"": {}}
+        fields: dict[str, Any] = {name: {} for name in schemas or [""]}
         reasons.insert(0, obstacle(Schema({"type": "object", "properties": fields}), steps))
     return reasons[0] if all(reasons) else ""

@@ -22,7 +22,7 @@ from flowctl.errors import Malformed, TooLarge
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import JSON, Value, check_size
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.portable.tags import to_tags
+from flowctl.portable.tasks.tags import to_tags
 
 T = TypeVar("T")
 MAX_HEADERS = 64 * 1024

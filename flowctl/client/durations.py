@@ -7,8 +7,8 @@ from typing import overload
 
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import SendOptions
-from flowctl.portable.durations import to_delay, to_seconds
-from flowctl.portable.sending import Request
+from flowctl.portable.tasks.durations import to_delay, to_seconds
+from flowctl.portable.tasks.sending import Request
 
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from flowctl.model.calls.comparisons import Comparison
     from flowctl.model.calls.replay_plans import ReplayPlan
     from flowctl.model.calls.waits import Wait
-    from flowctl.portable.app import App
+    from flowctl.portable.tasks.app import App
 
 
 class Flow:

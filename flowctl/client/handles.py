@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Protocol
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
@@ -24,8 +24,10 @@ from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.references import MARK
-from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.references import MARK
+from flowctl.portable.tasks import handles
+from flowctl.portable.tasks.handles import DeclaredTask, T_co
 from flowctl.render.calls import traces
 from flowctl.services import waiting
 from flowctl.services.calls import (
@@ -42,15 +44,7 @@ from flowctl.services.monitoring import events, waits
 from flowctl.services.records import tags
 
 if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
     from flowctl.model.calls.tags import Tag
-
-    T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
-else:
-    from typing import TypeVar
-
-    T_co = TypeVar("T_co", covariant=True)
 
 R = TypeVar("R")
 
@@ -91,19 +85,8 @@ def recorded_call(call_id: str) -> results.RecordedCall:
     return results.RecordedCall(CallId(call_id))
 
 
-class DeclaredTask(Protocol[T_co]):
-    """What a handle needs of a `Task`."""
-
-    app: Any
-    socket: str
-
-    def handle(self, call_id: str) -> Handle[T_co]:
-        """Return the handle of one of its calls."""
-        ...
-
-
-class Handle(Generic[T_co]):
-    """A call that was sent; `Handle[Invoice]` is one whose result is an `Invoice`."""
+class Handle(handles.Handle[T_co]):
+    """A call that was sent to a cluster; its base class describes the errors of each method."""
 
     def __init__(
         self,
@@ -120,10 +103,7 @@ class Handle(Generic[T_co]):
 
     @property
     def id(self) -> str:
-        """The ID of the call, for `Flow.handle` in any process.
-
-        For several values that are combined in a join, it is that of the last.
-        """
+        """The ID of the call, for `Flow.handle` in any process."""
         return self._pending.ids[-1]
 
     def __repr__(self) -> str:
@@ -136,13 +116,7 @@ class Handle(Generic[T_co]):
         return hash(self._pending.ids)
 
     def result(self, timeout: Duration | None = None) -> T_co:
-        """Wait for the result of the function, without a limit unless `timeout` is given.
-
-        Raises:
-            CallFailed: the call failed; `traceback` is that of the function.
-            TimedOut: the call did not end in time. It continues, so this can be called again.
-            Refused: its processor does not record results.
-        """
+        """Wait for the result of the function, without a limit unless `timeout` is given."""
         timeout = timeout_seconds(timeout)
         if self._has_failed:
             self._refresh(timeout)
@@ -156,13 +130,7 @@ class Handle(Generic[T_co]):
         return self._value()
 
     async def aresult(self, timeout: Duration | None = None) -> T_co:
-        """Return the same as `result`, without blocking the event loop. It can be cancelled.
-
-        Raises:
-            CallFailed: the call failed.
-            TimedOut: the call did not end in time.
-            Refused: its processor does not record results.
-        """
+        """Return the same as `result`, without blocking the event loop. It can be cancelled."""
         timeout = timeout_seconds(timeout)
         if self._has_failed:
             await in_thread(self._refresh, timeout)
@@ -177,13 +145,7 @@ class Handle(Generic[T_co]):
         return await self._avalue()
 
     def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
-        """Wait until all calls of its run have ended, and return the result that a task has in that run.
-
-        Raises:
-            CallFailed: the task has no result, because a call of the run has failed.
-            TimedOut: the run did not end in time. It continues.
-            Refused: the run did not reach the task, or called it several times.
-        """
+        """Wait until all calls of its run have ended, and return the result that a task has in that run."""
         from flowctl.services.runs import run_results  # its imports take time
 
         self._await_run(timeout_seconds(timeout))
@@ -207,15 +169,7 @@ class Handle(Generic[T_co]):
         return await in_thread(self._value) if is_large else self._value()
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
-        """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
-
-        Any process can read them, also after the call has ended. The call continues if the reader stops.
-
-        Raises:
-            CallFailed: the call failed, after the values that it had yielded.
-            TimedOut: the next value did not come within `timeout`.
-            Refused: the socket is no stream, or its processor does not record results.
-        """
+        """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on."""
         timeout, reader = timeout_seconds(timeout), self._reader(start)
         try:
             while page := reader.next_page(timeout):
@@ -298,20 +252,13 @@ class Handle(Generic[T_co]):
 
     @property
     def call(self) -> Call:
-        """The current record of the call.
-
-        Raises:
-            NotFound: no worker has received the call yet, or its record has expired.
-        """
+        """The current record of the call."""
         ended, _ = calls.progress(self._session.control, self._pending.ids)
         return ended or calls.find(self._session.control, self.id)
 
     @property
     def status(self) -> str:
-        """A `CallStatus`, or `queued` until a worker has received the call.
-
-        A handle that was made from an ID is `unknown` if no queue and no record has that ID.
-        """
+        """A `CallStatus`, or `queued` until a worker has received the call."""
         try:
             return self.call.status.value
         except NotFound:
@@ -325,10 +272,7 @@ class Handle(Generic[T_co]):
 
     @property
     def progress(self) -> Any:
-        """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None.
-
-        It is about a second old at most.
-        """
+        """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None."""
         return events.latest_data(self._session.control, self.id)
 
     @property
@@ -337,36 +281,19 @@ class Handle(Generic[T_co]):
         return self.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
     def trace(self) -> Trace:
-        """Return all calls of its run so far; `print` shows them as a tree.
-
-        Raises:
-            NotFound: no call of the run is recorded yet.
-        """
+        """Return all calls of its run so far; `print` shows them as a tree."""
         control = self._session.control
         found = queued.run(control, self.id)
         tagged = tuple(tags.of_run(control, found[0].run_id))
         return Trace(tuple(found), waits.explain(control, found), tagged)
 
     def cancel(self, *, run: bool = False) -> bool:
-        """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.
-
-        With `run`, cancel all calls of its run: running, waiting in joins, and queued. Return whether all
-        workers have confirmed that they will not start them, which takes a fraction of a second; False if
-        one does not respond.
-
-        Raises:
-            Refused: the call has ended, or waits in a join and `run` is not given.
-        """
+        """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`."""
         act = cancellations.cancel_run if run else cancellations.cancel
         return not act(self._session.control, self.id).unconfirmed
 
     def approve(self, comment: str = "") -> None:
-        """Approve the call, or the only call of its run that waits for a decision.
-
-        Raises:
-            Refused: it waits for none, or not yet.
-            Denied: the account lacks the right `approve`.
-        """
+        """Approve the call, or the only call of its run that waits for a decision."""
         self._decide(Verdict.APPROVED, comment)
 
     def reject(self, comment: str = "") -> None:

@@ -9,7 +9,7 @@ from flowctl.client.values import payload
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.flow import Argument, Socket
-from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
 from flowctl.services.networks import parameters
 

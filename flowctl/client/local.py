@@ -14,7 +14,7 @@ from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.portable.app import App
+from flowctl.portable.tasks.app import App
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import imported_code, local, run_recipe

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
-from flowctl.client.handles import Approval, DeclaredTask, Handle, approvals_of, recorded_call
+from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
@@ -34,11 +34,12 @@ from flowctl.model.ids import CallId
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
 from flowctl.model.states import CallStatus
-from flowctl.portable import sending
-from flowctl.portable.app import App, Task
-from flowctl.portable.scalar_types import Converter
+from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
 from flowctl.portable.tasks.compositions import Composition
+from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
 from flowctl.services.calls import approvals, calls, canvases, outcomes, reported_failures
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call

@@ -18,10 +18,10 @@ from flowctl.errors import NotFound
 from flowctl.forking import Lock
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.app import App, Task
-from flowctl.portable.scalar_types import Converter
-from flowctl.portable.sending import Dispatcher, Request
+from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.compositions import Composition
+from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 

@@ -14,9 +14,9 @@ from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, Value
-from flowctl.portable.references import MARK
-from flowctl.portable.sending import Request
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.tasks.sending import Request
 from flowctl.services.calls import json_text
 from flowctl.services.control import Control
 from flowctl.services.values import payloads
@@ -80,7 +80,7 @@ def _check(value: object) -> tuple[bytes, bool]:
     try:
         return _encode(value).encode(), False
     except TypeError:
-        from flowctl.portable.value_files import placeholder  # its imports take time
+        from flowctl.portable.formats.value_files import placeholder  # its imports take time
 
         return json.dumps(value, allow_nan=False, default=placeholder).encode(), True
 

@@ -12,10 +12,10 @@ from datetime import datetime
 from typing import NewType
 
 from flowctl import clock
-from flowctl.portable.derived_ids import ERA, keyed_id, random_digits
-from flowctl.portable.derived_ids import derived_id as derived_id
-from flowctl.portable.derived_ids import descendant_id as descendant_id
-from flowctl.portable.derived_ids import is_id as is_id
+from flowctl.portable.tasks.derived_ids import ERA, keyed_id, random_digits
+from flowctl.portable.tasks.derived_ids import derived_id as derived_id
+from flowctl.portable.tasks.derived_ids import descendant_id as descendant_id
+from flowctl.portable.tasks.derived_ids import is_id as is_id
 
 CallId = NewType("CallId", str)
 """One execution of a socket; `message_id` on the wire, primary key of the call's record."""

@@ -27,7 +27,7 @@ from flowctl.model.calls.canvas import (
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.references import split_list, whole_reference
+from flowctl.portable.formats.references import split_list, whole_reference
 
 _EMPTY = b"[]"
 

@@ -9,7 +9,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.portable.derived_ids import is_keyed_id
+from flowctl.portable.tasks.derived_ids import is_keyed_id
 
 _Place = tuple[str, str, str]
 """Run, network and socket."""

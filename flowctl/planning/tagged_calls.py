@@ -13,7 +13,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.calls.tags import Selector, Tag, split_term
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.derived_ids import is_keyed_id
+from flowctl.portable.tasks.derived_ids import is_keyed_id
 from flowctl.text.formatting import plural
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import WrittenCopy
-from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.text.formatting import plural
 
 _REMEDY = (

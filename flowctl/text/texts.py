@@ -1,4 +1,4 @@
-"""Text of files and pipes, decoded by `portable.charsets`, with the errors of flowctl."""
+"""Text of files and pipes, decoded by `portable.formats.charsets`, with the errors of flowctl."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from flowctl.errors import NotText
-from flowctl.portable import charsets
+from flowctl.portable.formats import charsets
 
 STDIN = "stdin"
 _PASTED = (

@@ -20,8 +20,9 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.ids import CallId, derived_id
 from flowctl.model.networks.flow import Socket
 from flowctl.planning.alert_rules import SEVERITIES
-from flowctl.portable import http_client, http_exchange, mail
-from flowctl.portable.durations import to_seconds
+from flowctl.portable.http_requests import http_client, http_exchange
+from flowctl.portable.smtp import mail
+from flowctl.portable.tasks.durations import to_seconds
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

@@ -22,7 +22,7 @@ import msgspec
 from flowctl.config import tls
 from flowctl.errors import Unavailable
 from flowctl.model.states import CallStatus
-from flowctl.portable.derived_ids import derived_id, span_id, trace_of
+from flowctl.portable.tasks.derived_ids import derived_id, span_id, trace_of
 from schedulerd.monitoring.event_sinks import reason_of
 
 log = logging.getLogger(__name__)

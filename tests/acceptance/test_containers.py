@@ -25,7 +25,7 @@ from tests.servers.podman_service import PodmanService
 
 CODE = """
 import os, subprocess, sys, time
-from flowctl.portable import tables  # as library entries do
+from flowctl.portable.formats import tables  # as library entries do
 
 def show(value):
     print("called with", value, os.environ["PIN"])

@@ -19,7 +19,7 @@ from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.messages import Outgoing
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 from flowctl.render.basics.kinds import KINDS, plural_of
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.drivers import Mode

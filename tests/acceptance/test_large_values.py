@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from flowctl import CallFailed, FileCopy, Flow, funnel, pipeline, segment
-from flowctl.portable.references import LARGE
+from flowctl.portable.formats.references import LARGE
 from flowctl.services.values import collection
 from tests.api import Api
 from tests.cluster import Cluster, until

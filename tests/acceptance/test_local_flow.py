@@ -20,7 +20,7 @@ import pytest
 
 from flowctl import CallFailed, Flow, LocalFlow, TimedOut
 from flowctl.errors import Refused
-from flowctl.portable import sending
+from flowctl.portable.tasks import sending
 
 pytestmark = pytest.mark.quick
 

@@ -11,7 +11,7 @@ import pytest
 
 from flowctl import Flow
 from flowctl.errors import InvalidInput, Refused, SchemaMismatch
-from flowctl.portable.unset_marks import UNSET
+from flowctl.portable.formats.unset_marks import UNSET
 from flowctl.services.hosts.worker_replacement import replace_workers
 from tests.cluster import Cluster, Daemon, until
 from tests.network_driver import STEPS, Stage, stage

@@ -14,7 +14,7 @@ import pytest
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, Misconfigured, NotFound, Unavailable
 from flowctl.model.calls.messages import Payload
-from flowctl.portable.references import LARGE, ids_in
+from flowctl.portable.formats.references import LARGE, ids_in
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.values import bucket_clients, buckets, configuration, payloads

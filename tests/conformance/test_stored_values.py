@@ -21,7 +21,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
 from flowctl.model.networks.flow import NetworkSpec, Socket
-from flowctl.portable.references import LARGE, ids_in
+from flowctl.portable.formats.references import LARGE, ids_in
 from flowctl.services.access import secret_values
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.portable import http_client, http_exchange
+from flowctl.portable.http_requests import http_client, http_exchange
 from tests.library_entries import load, new_context
 from tests.web_server import Reply, reply, web_server
 

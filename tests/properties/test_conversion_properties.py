@@ -18,9 +18,9 @@ import pydantic
 from hypothesis import given, reject, settings
 from hypothesis import strategies as st
 
-from flowctl.portable.conversion import converter
-from flowctl.portable.scalar_types import Mismatch
-from flowctl.portable.signatures import schema_of
+from flowctl.portable.converters.conversion import converter
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.tasks.signatures import schema_of
 from flowctl.services.calls.argument_checks import _contract
 
 T = TypeVar("T")

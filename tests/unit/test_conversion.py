@@ -32,9 +32,9 @@ import pydantic
 import pytest
 from hypothesis import given, strategies
 
-from flowctl.portable.conversion import converter
-from flowctl.portable.scalar_types import Mismatch
-from flowctl.portable.signatures import Signature, arguments_of, schema_of
+from flowctl.portable.converters.conversion import converter
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.tasks.signatures import Signature, arguments_of, schema_of
 from flowctl.services.calls.argument_checks import _contract
 
 T = TypeVar("T")

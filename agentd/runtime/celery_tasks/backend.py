@@ -26,7 +26,7 @@ from flowctl.portable.celery.entries import (
 )
 from flowctl.portable.celery.names import call_id_of
 from flowctl.portable.celery.states import RESULT_OF, Meta, RecordBackend
-from flowctl.portable.references import LARGE
+from flowctl.portable.formats.references import LARGE
 from kombu import serialization
 from kombu.exceptions import EncodeError
 

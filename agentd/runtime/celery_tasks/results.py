@@ -13,7 +13,7 @@ from celery.exceptions import TaskRevokedError
 from flowctl.portable.celery.beat import other_backend
 from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK, JSON, NO_RESULT
 from flowctl.portable.celery.states import exception_of
-from flowctl.portable.references import LARGE
+from flowctl.portable.formats.references import LARGE
 from kombu.utils import json as tagged
 
 from ..values import Outcome, write_value

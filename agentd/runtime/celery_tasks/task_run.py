@@ -16,9 +16,9 @@ from typing import Any, NoReturn, Protocol
 from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
-from flowctl.portable import attempts
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.publishing import time_of
+from flowctl.portable.tasks import attempts
 
 from .. import greenlets
 from ..call_threads import frame_of, own_thread, raise_in

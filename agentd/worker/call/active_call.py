@@ -24,7 +24,7 @@ from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 
 DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""

@@ -29,7 +29,7 @@ from flowctl.model.networks.nodes import (
     InlineKind,
     ProcessorType,
 )
-from flowctl.portable import tables
+from flowctl.portable.formats import tables
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
 
@@ -172,7 +172,7 @@ def {function}(*_):
 """
 _URL_OBJECT = """\
 def {function}(*_):
-    from flowctl.portable.http_client import download
+    from flowctl.portable.http_requests.http_client import download
     url = {url!r}
     return download(url)
 """

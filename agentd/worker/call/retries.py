@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from agentd.worker.call.exceptions import classes_of, is_covered
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.networks.limits import Retry
-from flowctl.portable import attempts
-from flowctl.portable.durations import LONGEST_DELAY
+from flowctl.portable.tasks import attempts
+from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.system.backoff import Backoff
 
 CRASH_ATTEMPTS = 3

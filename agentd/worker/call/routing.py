@@ -53,7 +53,7 @@ from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message="it did not start before it expired")

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from agentd.worker.call.routing import CallOutput
 from flowctl.model.calls.commits import Passed
-from flowctl.portable.references import MARK, ids_in
+from flowctl.portable.formats.references import MARK, ids_in
 
 CREDITS = 4
 """Portions of values that an executor may send before the first of them has left."""

@@ -25,7 +25,7 @@ from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 
 
 class Commit(Struct):

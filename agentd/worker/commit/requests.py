@@ -17,7 +17,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.portable.celery.entries import Entry
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 from flowctl.services.calls import django_results, task_records
 from flowctl.services.control import Control
 

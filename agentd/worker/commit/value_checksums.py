@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from flowctl.portable.references import id_prefix, without_ids
+from flowctl.portable.formats.references import id_prefix, without_ids
 from flowctl.services.control import Control
 from flowctl.services.values import transfers
 

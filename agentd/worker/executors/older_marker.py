@@ -1,4 +1,4 @@
-"""Tells the executors of this worker whether workers of 0.5.0 run; see `flowctl.portable.older_readers`."""
+"""Tells the executors of this worker whether workers of 0.5.0 run; see `flowctl.portable.formats.older_readers`."""
 
 from __future__ import annotations
 

@@ -23,10 +23,10 @@ from flowctl.errors import Malformed, NotFound, TooLarge
 from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, MAX_RESULT, MAX_SENT
-from flowctl.portable import older_readers
-from flowctl.portable.references import MARK, id_prefix, ids_in, new_value_id, references_in
-from flowctl.portable.value_files import FETCHED, WRITTEN, ValueReader
-from flowctl.portable.value_formats import FORMATS
+from flowctl.portable.formats import older_readers
+from flowctl.portable.formats.references import MARK, id_prefix, ids_in, new_value_id, references_in
+from flowctl.portable.formats.value_files import FETCHED, WRITTEN, ValueReader
+from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.values import stored_fields, transfers
 from flowctl.services.values.stores import current_store

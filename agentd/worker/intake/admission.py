@@ -42,7 +42,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
-from flowctl.portable.references import MARK, SIGN
+from flowctl.portable.formats.references import MARK, SIGN
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2

@@ -16,7 +16,7 @@ from operator import attrgetter
 from agentd.worker.call.active_call import ActiveCall, CallState
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.limits import Batch
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 
 MAX_BYTES = 64 << 20
 """Of all inputs of a batch, with the stored values that they refer to; a single value may be larger."""

@@ -15,7 +15,7 @@ from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.field_paths import StoredField, unread
 from flowctl.model.calls.joining import needs
 from flowctl.model.networks.flow import Argument
-from flowctl.portable.references import MARK, SIGN
+from flowctl.portable.formats.references import MARK, SIGN
 
 _ARRIVING = (CallState.RECEIVED, CallState.JOINING)
 _LEAST_DELAY = 1.0

@@ -18,7 +18,7 @@ from flowctl.cli.frame.parameters import Since, Tagged, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.tags import selector
-from flowctl.portable import tables
+from flowctl.portable.formats import tables
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.context_lines import ContextFilter
 from flowctl.render.basics.table import builtin

@@ -36,7 +36,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.presenters import empty_listing, kinds
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment

@@ -194,7 +194,7 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
 
 
 def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
-    from flowctl.portable import tables
+    from flowctl.portable.formats import tables
 
     keys: list[str] = []
     for page in pages:
@@ -257,7 +257,7 @@ def show_names(names: Iterable[object]) -> None:
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
     """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
-    from flowctl.portable import tables
+    from flowctl.portable.formats import tables
 
     rows = [
         value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
 from flowctl.model.calls.values import JSON, Value, unmarked_value
-from flowctl.portable.references import MARK, whole_reference
+from flowctl.portable.formats.references import MARK, whole_reference
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.calls.call_tables import body_value
 from flowctl.services.control import Control

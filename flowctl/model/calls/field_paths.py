@@ -25,7 +25,7 @@ from flowctl import decoding
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument
-from flowctl.portable.references import (
+from flowctl.portable.formats.references import (
     KEY,
     MARK,
     Reference,

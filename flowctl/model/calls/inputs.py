@@ -8,7 +8,7 @@ from msgspec import Struct, json
 
 from flowctl.model.calls.values import ARGUMENTS as ARGUMENTS
 from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
-from flowctl.portable.references import KEY
+from flowctl.portable.formats.references import KEY
 from flowctl.text.approval_links import hide_links_in_body
 
 _BASE64 = "base64;"

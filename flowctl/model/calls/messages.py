@@ -12,10 +12,10 @@ from msgspec import Struct, structs
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
-from flowctl.portable.durations import to_lifetime
-from flowctl.portable.sending import PRIORITIES as PRIORITIES
-from flowctl.portable.sending import to_priority
-from flowctl.portable.tags import add_tags
+from flowctl.portable.tasks.durations import to_lifetime
+from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
+from flowctl.portable.tasks.sending import to_priority
+from flowctl.portable.tasks.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""

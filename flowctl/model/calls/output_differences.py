@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.comparisons import FieldChange
 from flowctl.model.calls.field_paths import FieldPlace, children, path_text
-from flowctl.portable.references import is_reference
+from flowctl.portable.formats.references import is_reference
 from flowctl.text.formatting import one_line, plural, printable, size
 
 Outputs = Mapping[str, Any]

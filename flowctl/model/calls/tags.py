@@ -21,7 +21,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Argument, Socket
-from flowctl.portable.tags import MAX_TAGS, NAME
+from flowctl.portable.tasks.tags import MAX_TAGS, NAME
 from flowctl.text.approval_links import hide_links
 
 MAX_TERM = 1000

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.errors import TooLarge
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 
 JSON = "application/json"
 ARGUMENTS = "application/x-flowctl-arguments"

@@ -21,7 +21,7 @@ from flowctl.model.calls.causes import CallCondition, SampledCall
 from flowctl.model.calls.field_paths import MAX_TEXT, FieldPlace, path_text, walk
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.references import KEY
+from flowctl.portable.formats.references import KEY
 from flowctl.regex import lazy_compile
 
 LEAST_CALLS = 3

@@ -15,7 +15,7 @@ from flowctl.planning.causes import candidates
 from flowctl.planning.causes.candidates import LEAST_CALLS, InputFields
 from flowctl.planning.causes.search import CauseSearch, FoundCause
 from flowctl.planning.causes.sentences import cause_text, count_text
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 from flowctl.text.formatting import one_line, plural, printable
 
 _UNIQUE = 0.9

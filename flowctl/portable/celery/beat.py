@@ -19,7 +19,7 @@ from celery.utils.imports import load_extension_class_names, symbol_by_name
 
 from celery import beat, signals
 from celery.schedules import crontab, schedule
-from flowctl.portable.derived_ids import derived_id
+from flowctl.portable.tasks.derived_ids import derived_id
 
 TASK, PROCESSOR, SOCKET = "flowctl.beat", "celery-beat", "check"
 CHECK_EVERY, SCHEDULER_EVERY = 10, 5

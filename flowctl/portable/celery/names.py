@@ -7,7 +7,7 @@ import zlib
 from collections.abc import Container
 from functools import lru_cache
 
-from flowctl.portable.derived_ids import derived_id, is_id
+from flowctl.portable.tasks.derived_ids import derived_id, is_id
 
 OTHER_TASKS = "other-tasks"
 """In each processor, the socket for tasks that have no socket there; also the `task` of this socket."""

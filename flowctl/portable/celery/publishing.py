@@ -14,7 +14,7 @@ from kombu.utils import json as tagged
 
 from flowctl.portable.celery.messages import CANVAS, CELERY, REST, pack_arguments, pack_headers
 from flowctl.portable.celery.names import priority_of, socket_of
-from flowctl.portable.durations import to_delay
+from flowctl.portable.tasks.durations import to_delay
 
 JSON = "application/json"
 _PROPERTIES = ("app_id", "message_id", "timestamp", "type", "user_id")

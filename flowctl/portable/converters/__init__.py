@@ -1,1 +1,1 @@
-"""The parts of `conversion` for classes with fields: their converters, schemas and checks."""
+"""Converts Python values to JSON values and back, by their annotations."""

@@ -15,9 +15,9 @@ from flowctl.portable.converters import unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
 from flowctl.portable.converters.differences import Difference, differences, field_names
 from flowctl.portable.converters.record_types import check_subclass
-from flowctl.portable.scalar_types import Converter, Mismatch, expected
-from flowctl.portable.sender_warnings import warn_sender
-from flowctl.portable.unset_marks import UNSET, unmarked
+from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.formats.unset_marks import UNSET, unmarked
 
 _JSON_TYPES = (dict, list, str, int, float, type(None))
 

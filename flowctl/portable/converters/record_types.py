@@ -15,9 +15,9 @@ from typing import Any, Callable
 
 from flowctl.portable.converters import unknown_fields
 from flowctl.portable.converters.differences import differences, field_names
-from flowctl.portable.scalar_types import Converter, Mismatch, expected
-from flowctl.portable.sender_warnings import warn_sender
-from flowctl.portable.unset_marks import UNSET
+from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.formats.unset_marks import UNSET
 
 _EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
 _CompileField = Callable[[str, Any], Converter]

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from flowctl.portable.converters.differences import SEQUENCES, field_names, fields_set, model_fields
-from flowctl.portable.unset_marks import UNSET
+from flowctl.portable.formats.unset_marks import UNSET
 
 
 def add_marks(value: Any, written: Any) -> None:

@@ -7,12 +7,12 @@ from typing import Any
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
-from flowctl.portable import sending
 from flowctl.portable.celery.messages import pack_arguments
-from flowctl.portable.derived_ids import is_id
 from flowctl.portable.django.api import BaseTaskBackend, exceptions, normalize_json, signals
 from flowctl.portable.django.messages import DJANGO, OPTIONS, Enqueued, TaskState
 from flowctl.portable.django.results import UnknownTask, parameters_of, result_of, update
+from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.derived_ids import is_id
 
 
 class TaskBackend(BaseTaskBackend):  # type: ignore[misc]

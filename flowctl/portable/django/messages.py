@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 from flowctl.portable.celery.names import socket_of
-from flowctl.portable.durations import to_delay
+from flowctl.portable.tasks.durations import to_delay
 
 DJANGO = "$django"
 OPTIONS = ("priority", "queue_name", "backend")

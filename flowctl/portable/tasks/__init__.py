@@ -1,1 +1,1 @@
-"""What tasks are composed into: chains, maps and parallel branches."""
+"""Tasks in code: `App` and `Task`, their signatures and hooks, their compositions, and how they are sent."""

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from flowctl.portable.conversion import converter
-from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.converters.conversion import converter
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.tasks.compositions import Composable, Composition
 from flowctl.portable.tasks.steps import Step
 

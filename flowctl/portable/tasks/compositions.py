@@ -15,15 +15,15 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
-from flowctl.portable import sending
-from flowctl.portable.conversion import list_of, tuple_of
-from flowctl.portable.scalar_types import Converter
+from flowctl.portable.converters.conversion import list_of, tuple_of
+from flowctl.portable.converters.scalar_types import Converter
+from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.steps import Branches, Part, in_series
 
 if TYPE_CHECKING:
     from typing import ParamSpec, Protocol
 
-    from flowctl.client.handles import Handle
+    from flowctl.portable.tasks.handles import Handle
 
     P = ParamSpec("P")
     Q = ParamSpec("Q")

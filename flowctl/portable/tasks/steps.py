@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Callable, Iterator, NamedTuple, Union
 
-from flowctl.portable.references import KEY, ids_in
+from flowctl.portable.formats.references import KEY, ids_in
 
 ARGUMENTS = "application/x-flowctl-arguments"
 """As in `flowctl.model.calls.inputs`, which executors cannot import."""

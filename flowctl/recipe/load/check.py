@@ -13,7 +13,7 @@ from flowctl.extensions.kinds import POLICY
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind, Track
 from flowctl.model.networks.limits import HIGHEST_CPU_TARGET, Retry, Scale
-from flowctl.portable.tags import MAX_TAGS
+from flowctl.portable.tasks.tags import MAX_TAGS
 from flowctl.recipe.load.build import default_task
 from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions

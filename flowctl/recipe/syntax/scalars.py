@@ -16,7 +16,7 @@ from typing import Any
 from flowctl.errors import InvalidInput
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
-from flowctl.portable import tags
+from flowctl.portable.tasks import tags
 from flowctl.recipe.syntax import expression, safe_arguments
 from flowctl.recipe.syntax.document import Scalar
 from flowctl.recipe.syntax.kinds import Anything, Forms, ListOf, Plain

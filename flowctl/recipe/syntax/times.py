@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta, tzinfo
 
 from flowctl.errors import InvalidInput
-from flowctl.portable.durations import seconds_of
+from flowctl.portable.tasks.durations import seconds_of
 from flowctl.regex import lazy_compile
 
 _LONGEST = 36_500 * 86_400.0

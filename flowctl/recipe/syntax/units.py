@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from flowctl.portable.durations import seconds_of
+from flowctl.portable.tasks.durations import seconds_of
 from flowctl.regex import lazy_compile
 
 LONGEST = 10 * 365 * 86400.0

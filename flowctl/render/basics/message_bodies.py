@@ -7,7 +7,12 @@ import json
 import msgspec
 
 from flowctl.model.calls.values import TEXT, Value, unmarked_value
-from flowctl.portable.references import Reference, references_in, substitute, whole_reference
+from flowctl.portable.formats.references import (
+    Reference,
+    references_in,
+    substitute,
+    whole_reference,
+)
 from flowctl.text.formatting import printable, size
 
 MOST = 64 * 1024

@@ -21,8 +21,8 @@ from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
-from flowctl.portable.references import full_size
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.references import full_size
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
 from flowctl.render.networks.flow_tables import properties

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 from flowctl.render.basics.lines import Line
 from flowctl.render.calls.callpage import detail_lines, failure_section, section, value_lines
 from flowctl.text.formatting import age, clock_time, printable, size

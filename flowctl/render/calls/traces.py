@@ -7,7 +7,7 @@ from datetime import datetime
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Tag, tags_text
-from flowctl.portable.references import references_in
+from flowctl.portable.formats.references import references_in
 from flowctl.render.basics.message_bodies import describe
 from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.render.basics.table import Document, builtin

@@ -19,12 +19,12 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Argument, Socket
-from flowctl.portable.conversion import converter
+from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.record_types import check_names
-from flowctl.portable.references import MARK
-from flowctl.portable.scalar_types import Mismatch
-from flowctl.portable.signatures import arguments_of
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.portable.tasks.signatures import arguments_of
 from flowctl.recipe.syntax.json_schema import Contract
 from flowctl.services.cluster import health
 from flowctl.services.control import Control

@@ -35,8 +35,8 @@ from flowctl.model.ids import CallId, RunId, alone, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.references import LARGE, MARK, SIGN
-from flowctl.portable.unset_marks import UNSET_MARK, without_marks
+from flowctl.portable.formats.references import LARGE, MARK, SIGN
+from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control

@@ -20,7 +20,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
 from flowctl.portable.django.messages import Attempt, TaskState, attempt_id, exception_path
-from flowctl.portable.references import MARK
+from flowctl.portable.formats.references import MARK
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

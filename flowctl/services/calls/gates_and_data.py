@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import Processor, Socket, SocketSpec, SourceKin
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
 from flowctl.model.summaries import DataRow, GateRow
-from flowctl.portable import tables
+from flowctl.portable.formats import tables
 from flowctl.services import change_log
 from flowctl.services.calls import calls, json_text
 from flowctl.services.cluster import processors

@@ -18,7 +18,7 @@ from urllib.parse import unquote_to_bytes
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
-from flowctl.portable import json_values
+from flowctl.portable.formats import json_values
 from flowctl.services.calls import calls
 
 FORM, MULTIPART = "application/x-www-form-urlencoded", "multipart/form-data"

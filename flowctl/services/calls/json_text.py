@@ -7,7 +7,7 @@ import re
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput, NotText
-from flowctl.portable import json_values
+from flowctl.portable.formats import json_values
 from flowctl.text import texts
 
 _CAUSES = (

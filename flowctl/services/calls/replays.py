@@ -39,7 +39,7 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.unset_marks import UNSET_MARK
+from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.services import waiting
 from flowctl.services.calls import reported_failures, schedules
 from flowctl.services.calls.calls import sendable

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.celery.entries import DELETED, Entry, TaskRecord, to_text
-from flowctl.portable.references import KEY
+from flowctl.portable.formats.references import KEY
 from flowctl.services.control import Control
 
 

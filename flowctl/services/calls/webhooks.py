@@ -21,7 +21,7 @@ from flowctl.model.calls.webhook_signatures import Headers
 from flowctl.model.ids import CallId, call_ids, is_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
-from flowctl.portable.references import ids_in, references_in
+from flowctl.portable.formats.references import ids_in, references_in
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies, json_text
 from flowctl.services.control import Control

@@ -1,6 +1,6 @@
 """Keeps from workers of 0.5.0 what they would misread, for as long as one of them runs.
 
-Values are written in their older form (`flowctl.portable.older_readers`). Changes of networks have no such
+Values are written in their older form (`flowctl.portable.formats.older_readers`). Changes of networks have no such
 form, and are refused.
 """
 

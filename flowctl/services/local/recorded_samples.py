@@ -18,7 +18,7 @@ from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
-from flowctl.portable.references import full_size, ids_in
+from flowctl.portable.formats.references import full_size, ids_in
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues

@@ -19,7 +19,7 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.references import full_size
+from flowctl.portable.formats.references import full_size
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues

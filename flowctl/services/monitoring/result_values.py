@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.charts import Chart, Series, Unit
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.monitoring.metrics import POINTS, RECENT, Steps, TimedValue, resample

@@ -21,9 +21,9 @@ from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.model.networks.naming import nearest
-from flowctl.portable import sending
-from flowctl.portable.app import App
 from flowctl.portable.django import loading as django
+from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.app import App
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes

@@ -12,7 +12,7 @@ from stat import S_IMODE
 from flowctl.config.paths import expand
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
 from flowctl.model.networks.flow import Network
-from flowctl.portable import charsets
+from flowctl.portable.formats import charsets
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewrite_recipe

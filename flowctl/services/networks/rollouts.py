@@ -9,7 +9,7 @@ from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.planning import findings
 from flowctl.planning.rollout_reports import BY_HAND, remedy, sentence
-from flowctl.portable.durations import LONGEST_DELAY
+from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.units import parse_share
 from flowctl.services import waiting

@@ -24,7 +24,7 @@ from flowctl.model.calls.tags import (
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog

@@ -1,4 +1,4 @@
-"""Runs `portable/discovery.py` on the Python of a project, which need not be that of flowctl."""
+"""Runs `portable/applications/discovery.py` on the Python of a project, which need not be that of flowctl."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from msgspec import Struct
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
-from flowctl.portable.lasting_folder import FILES_VARIABLE
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.recipe.load.beat_entries import BeatEntry
 from flowctl.text.formatting import printable
 

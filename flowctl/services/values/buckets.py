@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from flowctl.errors import InvalidInput, Misconfigured, Refused
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
-from flowctl.portable.references import new_value_id
+from flowctl.portable.formats.references import new_value_id
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
 from flowctl.services.values import bucket_clients

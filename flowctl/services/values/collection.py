@@ -17,7 +17,7 @@ from flowctl.errors import BrokerUnavailable, FlowError
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.access import DAEMONS, Right
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.values.stores import ValueStore, open_value_store

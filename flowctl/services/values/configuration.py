@@ -18,7 +18,7 @@ from flowctl.model.cluster.stored_values import (
     StoreUsage,
 )
 from flowctl.model.networks.secret import Secret
-from flowctl.portable.references import new_value_id
+from flowctl.portable.formats.references import new_value_id
 from flowctl.services import change_log
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from flowctl.portable import json_values
-from flowctl.portable.unset_marks import UNSET, UNSET_MARK, unmarked
+from flowctl.portable.formats import json_values
+from flowctl.portable.formats.unset_marks import UNSET, UNSET_MARK, unmarked
 
 
 def with_marks(before: bytes, edited: bytes) -> bytes:

@@ -17,8 +17,8 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
-from flowctl.portable import older_readers
-from flowctl.portable.references import (
+from flowctl.portable.formats import older_readers
+from flowctl.portable.formats.references import (
     KEY,
     LARGE,
     MARK,
@@ -26,8 +26,8 @@ from flowctl.portable.references import (
     references_in,
     whole_reference,
 )
-from flowctl.portable.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
-from flowctl.portable.value_formats import FORMATS
+from flowctl.portable.formats.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
+from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.cluster import older_workers
 from flowctl.services.control import Control
 from flowctl.services.values import transfers

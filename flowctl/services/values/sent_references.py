@@ -14,8 +14,8 @@ from flowctl.model.calls.field_paths import without_fields
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import BYTES
 from flowctl.model.cluster.access import Right
-from flowctl.portable.references import KEY, MARK, ids_in, references_in
-from flowctl.portable.value_formats import FORMATS
+from flowctl.portable.formats.references import KEY, MARK, ids_in, references_in
+from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.control import Control
 
 _DEEPEST = 16

@@ -219,7 +219,8 @@ class Joins(Repository):
 def _under_present_names(database: Database, arrivals: Sequence[Arrival]) -> list[Arrival]:
     """Return values for the joins that have followed their sockets, whose workers may not know the new names yet."""
     lock_socket_names(database, is_changing=False)
-    names = dict(look_up(database, _QUEUE, sorted({(arrival.socket_id,) for arrival in arrivals})))
+    rows = look_up(database, _QUEUE, sorted({(arrival.socket_id,) for arrival in arrivals}))
+    names = {row[0]: row[1] for row in rows}
     return [
         arrival
         if (name := names.get(arrival.socket_id, arrival.slot.socket)) == arrival.slot.socket

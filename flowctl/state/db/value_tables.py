@@ -5,7 +5,7 @@ from __future__ import annotations
 from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
 
 from flowctl.model.networks.secret import Secret
-from flowctl.portable.references import MARK
+from flowctl.portable.formats.references import MARK
 from flowctl.state.db.drivers import Driver
 from flowctl.state.db.fields import BytesColumn, JsonColumn, TimeColumn
 from flowctl.state.db.tables import Table

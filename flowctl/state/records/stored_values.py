@@ -18,7 +18,7 @@ from flowctl.model.cluster.stored_values import (
     StoreSetting,
     StoreUsage,
 )
-from flowctl.portable.references import MARK, ids_in
+from flowctl.portable.formats.references import MARK, ids_in
 from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.db.all_tables import ALL

@@ -16,7 +16,7 @@ from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
-from flowctl.portable.unset_marks import without_marks
+from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.render.basics.lines import Line, Span

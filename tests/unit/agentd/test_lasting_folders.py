@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agentd.host.lasting_folders import networks_with_files
-from flowctl.portable.lasting_folder import IN_HOME
+from flowctl.portable.tasks.lasting_folder import IN_HOME
 
 
 def test_only_networks_with_a_file_count_also_in_the_home_of_a_user(

@@ -10,7 +10,7 @@ from agentd.worker.call.routing import CallOutput
 from agentd.worker.call.streams import Progress, Stream
 from agentd.worker.commit import value_checksums
 from flowctl.model.calls.commits import Passed
-from flowctl.portable.references import MARK, ids_in
+from flowctl.portable.formats.references import MARK, ids_in
 
 
 def after(passed: Passed, *runs: str) -> Progress:

@@ -15,7 +15,7 @@ import pytest
 
 from flowctl import App
 from flowctl.errors import InvalidInput, RecipeError
-from flowctl.portable import sending
+from flowctl.portable.tasks import sending
 from flowctl.services.networks import python_flows, recipes
 
 START = "from flowctl import App, Context\napp = App('shop')\n"

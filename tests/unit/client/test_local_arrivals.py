@@ -16,7 +16,7 @@ import pydantic.v1
 import pytest
 
 from flowctl import App, CallFailed, FileCopy, LocalFlow
-from flowctl.portable.conversion import converter
+from flowctl.portable.converters.conversion import converter
 
 app = App("arrivals")
 

@@ -22,7 +22,7 @@ from flowctl.model.calls.field_paths import (
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
 from flowctl.model.networks.flow import Argument
-from flowctl.portable.references import ids_in
+from flowctl.portable.formats.references import ids_in
 
 ORDER = Value(
     b' {"run": "r", "order": {"id": 7, "note": null}, "items": [{"sku": "a"}, {"sku": "b"}],'

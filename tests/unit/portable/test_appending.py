@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.portable import appending
+from flowctl.portable.formats import appending
 
 
 class Killed(BaseException):

@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from flowctl.portable.path_settings import path_settings, relative_settings
+from flowctl.portable.applications.path_settings import path_settings, relative_settings
 from flowctl.services.sources.copy_differences import CopyDifferences
 from flowctl.services.sources.probes import Description, Report
 from tests.projects import write

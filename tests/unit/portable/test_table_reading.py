@@ -9,7 +9,7 @@ import operator
 
 import pytest
 
-from flowctl.portable import charsets, tables
+from flowctl.portable.formats import charsets, tables
 
 CLEAN = 'id,name,price\n1,"Äpfel, rot",2.5\n2,"a;b",3\n'
 ROWS = [

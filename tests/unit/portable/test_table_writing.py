@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.output import show_rows
-from flowctl.portable import tables
+from flowctl.portable.formats import tables
 
 
 def cell(value: object) -> str:

@@ -24,12 +24,12 @@ from agentd.runtime import values as runtime_values
 from flowctl import FileCopy
 from flowctl.model.calls.field_paths import find
 from flowctl.model.calls.values import Value
-from flowctl.portable import references
-from flowctl.portable.conversion import converter
-from flowctl.portable.pandas_cells import untag
-from flowctl.portable.references import LARGE, full_size, ids_in, split_list
-from flowctl.portable.scalar_types import Mismatch
-from flowctl.portable.value_files import WRITTEN, ValueReader, ValueWriter
+from flowctl.portable.converters.conversion import converter
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.formats import references
+from flowctl.portable.formats.pandas_cells import untag
+from flowctl.portable.formats.references import LARGE, full_size, ids_in, split_list
+from flowctl.portable.formats.value_files import WRITTEN, ValueReader, ValueWriter
 
 
 class Folder:

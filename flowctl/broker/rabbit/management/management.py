@@ -18,7 +18,8 @@ from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
 from flowctl.config.addresses import nodes_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.cluster.access import Account
-from flowctl.portable import http_exchange, json_values
+from flowctl.portable.formats import json_values
+from flowctl.portable.http_requests import http_exchange
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
 TIMEOUT = 20.0

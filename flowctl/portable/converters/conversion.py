@@ -10,7 +10,7 @@ construct another class. pydantic, msgspec and numpy are used only if the annota
     >>> days.load({"open": [31]})
     Traceback (most recent call last):
         ...
-    flowctl.portable.scalar_types.Mismatch: ['open'][0]: expected a date such as "2030-01-31", got int 31
+    flowctl.portable.converters.scalar_types.Mismatch: ['open'][0]: expected a date such as "2030-01-31", got int 31
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ from typing import Any, Callable
 from flowctl.portable.converters import library_types, record_types, unknown_fields
 from flowctl.portable.converters.definitions import defined
 from flowctl.portable.converters.differences import differences
-from flowctl.portable.scalar_types import (
+from flowctl.portable.converters.scalar_types import (
     Converter,
     Mismatch,
     choice,
     expected,
-    is_numpy_number,
     scalar,
 )
-from flowctl.portable.sender_warnings import warn_sender
-from flowctl.portable.unset_marks import UNSET, unmarked
+from flowctl.portable.formats.numpy_scalars import is_numpy_number
+from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.formats.unset_marks import UNSET, unmarked
 
 _LISTS: dict[Any, type] = {
     **{cls: cls for cls in (list, tuple, set, frozenset, collections.deque)},
@@ -150,7 +150,7 @@ def _inherits(cls: Any, base: Any, name: str) -> bool:
 
 
 def _format_of(cls: Any) -> str:
-    from flowctl.portable.value_formats import type_name  # its imports take time
+    from flowctl.portable.formats.value_formats import type_name  # its imports take time
 
     return type_name(cls)
 

@@ -14,8 +14,8 @@ from importlib import import_module
 from typing import Any, Callable
 from uuid import UUID
 
-from flowctl.portable import older_readers
-from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.formats import older_readers
+from flowctl.portable.formats.sender_warnings import warn_sender
 
 pd, np = (import_module(name) for name in ("pandas", "numpy"))
 

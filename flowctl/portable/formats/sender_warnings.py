@@ -6,7 +6,7 @@ import os
 import sys
 import warnings
 
-_OWN_FOLDER = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
+_OWN_FOLDER = os.path.abspath(os.path.join(__file__, "..", "..", "..")) + os.sep
 _JSON_FOLDER = os.path.join(os.path.dirname(os.__file__), "json", "")
 
 

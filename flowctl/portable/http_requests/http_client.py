@@ -16,8 +16,14 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Any
 from urllib.parse import quote, urljoin
 
-from flowctl.portable import charsets, json_values, tables
-from flowctl.portable.http_exchange import NoResponse, Response, exchange, origin, split
+from flowctl.portable.formats import charsets, json_values, tables
+from flowctl.portable.http_requests.http_exchange import (
+    NoResponse,
+    Response,
+    exchange,
+    origin,
+    split,
+)
 
 IDEMPOTENT = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
 _NOT_PROCESSED = frozenset({408, 425, 429, 503})

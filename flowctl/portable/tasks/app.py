@@ -15,23 +15,23 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
 
-from flowctl.portable import sending
-from flowctl.portable.conversion import ANY, list_of
+from flowctl.portable.converters.conversion import ANY, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
-from flowctl.portable.hooks import Hooks
-from flowctl.portable.scalar_types import Converter, Mismatch
-from flowctl.portable.signatures import Signature
-from flowctl.portable.tags import add_tags
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition
+from flowctl.portable.tasks.hooks import Hooks
+from flowctl.portable.tasks.signatures import Signature
 from flowctl.portable.tasks.steps import ARGUMENTS, Step
+from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
 
-    from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
-    from flowctl.client.handles import Handle
     from flowctl.portable.tasks.compositions import Receiver, SingleReceiver
+    from flowctl.portable.tasks.handles import Handle
+    from flowctl.portable.tasks.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
 
     P = ParamSpec("P")
 else:

@@ -14,7 +14,7 @@ from importlib import import_module
 from itertools import chain
 from typing import Any, Dict
 
-from flowctl.portable.pandas_cells import tag, untag
+from flowctl.portable.formats.pandas_cells import tag, untag
 
 pd, np, pa = (import_module(name) for name in ("pandas", "numpy", "pyarrow"))
 

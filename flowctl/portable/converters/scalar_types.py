@@ -13,14 +13,13 @@ from datetime import date, datetime, time, timedelta
 from pathlib import Path, PurePath
 from typing import Any, Callable, NamedTuple
 
-from flowctl.portable.file_copies import FileCopy, is_file_of_call
+from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
+from flowctl.portable.formats.numpy_scalars import is_numpy
 
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
 _DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
 _SECONDS = (604800, 86400, 3600, 60, 1)
 """The units of the groups of `_DURATION`."""
-_LARGEST_NUMBER = 8
-"""Bytes of a `float`."""
 
 
 class Mismatch(TypeError):
@@ -57,16 +56,6 @@ def expected(name: str, value: object) -> Mismatch:
     """Return the error for a value that is not what `name` describes."""
     shown = "None" if value is None else f"{type(value).__name__} {reprlib.repr(value)}"
     return Mismatch(f"expected {name}, got {shown}")
-
-
-def is_numpy(value: object) -> bool:
-    """Return whether a value is a scalar of numpy, without importing it."""
-    return isinstance(value, getattr(sys.modules.get("numpy"), "generic", ()))
-
-
-def is_numpy_number(value: Any) -> bool:
-    """Return whether a value is a scalar of numpy that equals a `bool`, `int` or `float`."""
-    return is_numpy(value) and value.dtype.kind in "biuf" and value.itemsize <= _LARGEST_NUMBER
 
 
 def scalar(cls: type) -> Converter | None:

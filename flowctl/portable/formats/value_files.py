@@ -14,9 +14,10 @@ from array import array
 from contextlib import suppress
 from typing import IO, Any, Callable, Iterator
 
-from flowctl.portable import older_readers
-from flowctl.portable.file_copies import CALL_FOLDER_SUFFIX
-from flowctl.portable.references import (
+from flowctl.portable.formats import older_readers
+from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
+from flowctl.portable.formats.numpy_scalars import is_numpy_number
+from flowctl.portable.formats.references import (
     KEY,
     LARGE,
     MARK,
@@ -25,9 +26,8 @@ from flowctl.portable.references import (
     new_value_id,
     substitute,
 )
-from flowctl.portable.scalar_types import is_numpy_number
-from flowctl.portable.unset_marks import UNSET_MARK, unmarked, without_marks
-from flowctl.portable.value_formats import FORMATS, Source, type_name
+from flowctl.portable.formats.unset_marks import UNSET_MARK, unmarked, without_marks
+from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
 WRITTEN, FETCHED = ".out", ".in"
 """The suffixes of files: a value that is to be stored, and one that was fetched for a call."""

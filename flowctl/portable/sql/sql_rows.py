@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from flowctl.portable import tables
+from flowctl.portable.formats import tables
 
 _LARGEST = 16 << 20
 """Bytes of a result that every broker accepts."""

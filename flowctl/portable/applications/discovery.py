@@ -18,9 +18,10 @@ from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
-from flowctl.portable.lasting_folder import FILES_VARIABLE
-from flowctl.portable.path_settings import path_settings, relative_settings
+from flowctl.portable.applications.path_settings import path_settings, relative_settings
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
+_PORTABLE = os.path.dirname(os.path.dirname(__file__))
 _DESCRIBERS = {
     "celery": "flowctl.portable.celery.description",
     "django": "flowctl.portable.django.description",
@@ -75,7 +76,7 @@ def _time_out(*_: object) -> NoReturn:
 
 def _failure(error: BaseException) -> dict[str, Any]:
     frames = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
-    if type(error) is LookupError and frames[-1][0].startswith(os.path.dirname(__file__)):
+    if type(error) is LookupError and frames[-1][0].startswith(_PORTABLE):
         return {"refusal": str(error)}
     if isinstance(error, SyntaxError):
         frames.append((error.filename or "", error.lineno))

@@ -16,8 +16,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import IO, Any, Callable, Dict, Iterator, NamedTuple, Union
 
-from flowctl.portable.file_copies import FileCopy, is_file_of_call
-from flowctl.portable.sender_warnings import warn_sender
+from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
+from flowctl.portable.formats.sender_warnings import warn_sender
 
 _Facts = Dict[str, Any]
 Source = Union[str, bytes]
@@ -186,14 +186,14 @@ def _write_table(table: Any, file: IO[bytes]) -> _Facts:
 
 
 def _write_pandas(frame: Any, file: IO[bytes]) -> _Facts:
-    from flowctl.portable.pandas_tables import to_table
+    from flowctl.portable.formats.pandas_tables import to_table
 
     _warn_of_subclass(frame, import_module("pandas").DataFrame)
     return {**_write_table(to_table(frame), file), "shape": list(frame.shape)}
 
 
 def _read_pandas(source: Source, *_: Any) -> Any:
-    from flowctl.portable.pandas_tables import to_frame
+    from flowctl.portable.formats.pandas_tables import to_frame
 
     return to_frame(_open_arrow(source).read_all())
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, BinaryIO
 
-from flowctl.portable import charsets
+from flowctl.portable.formats import charsets
 
 _RECORD = struct.Struct("<16sQII")
 """Digest of the call, and offset, length and checksum of its bytes in the file."""

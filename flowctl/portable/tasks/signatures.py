@@ -12,13 +12,13 @@ import typing
 from collections import abc, defaultdict
 from typing import TYPE_CHECKING, Any, Callable
 
-from flowctl.portable.conversion import ANY, UNIONS, converter
 from flowctl.portable.converters import unknown_fields
+from flowctl.portable.converters.conversion import ANY, UNIONS, converter
 from flowctl.portable.converters.definitions import inline_root
 from flowctl.portable.converters.record_types import check_names, convert_each, hints
-from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.unset_marks import UNSET
 from flowctl.portable.tasks.compositions import Composition
-from flowctl.portable.unset_marks import UNSET
 
 if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
     Parameters = abc.Sequence[tuple[str, str, bool]]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from flowctl.portable.durations import to_delay
+from flowctl.portable.tasks.durations import to_delay
 
 DEFAULT_RETRIES = 20
 """How often `Retry` repeats a call whose task has no `retry`."""

@@ -1,0 +1,1 @@
+"""HTTP requests of library entries, data processors and alerts."""

@@ -1,0 +1,1 @@
+"""E-mail of library entries and alerts."""
