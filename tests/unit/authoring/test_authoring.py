@@ -12,7 +12,6 @@ import flowctl.authoring
 from flowctl.authoring import (
     Route,
     network,
-    options,
     plug,
     processor,
     recipe_of,
@@ -22,6 +21,7 @@ from flowctl.authoring import (
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import CANVASES
 from flowctl.model.synonyms import OLDER
+from flowctl.portable.tasks import options
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax import schema
 from flowctl.recipe.syntax.kinds import Forms, RecordKind
