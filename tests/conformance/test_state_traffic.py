@@ -120,9 +120,19 @@ def test_empty_commit_only_clears_sent_outbox_entries(store: Store) -> None:
     [CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING],
 )
 def test_an_open_call_is_overwritten(store: Store, status: CallStatus) -> None:
-    store.traffic.recorder.begin([call("c1", status=status, worker="before")])
+    unstarted = {"started_at": None} if status is CallStatus.WAITING else {}
+    store.traffic.recorder.begin([call("c1", status=status, worker="before", **unstarted)])
     assert store.traffic.recorder.commit([finished_commit("c1")]).won == {"c1"}
     assert store.traffic.calls.get("c1").worker != "before"
+
+
+@pytest.mark.quick
+def test_a_call_that_waits_for_its_canvas_is_not_overwritten(store: Store) -> None:
+    recorder = store.traffic.recorder
+    recorder.begin([call("c1", status=CallStatus.WAITING)])
+    recorder.begin([call("c1", status=CallStatus.RUNNING)])
+    assert recorder.commit([finished_commit("c1")]).won == set()
+    assert recorder.known_calls(["c1"])["c1"].covers(1)
 
 
 @pytest.mark.quick
