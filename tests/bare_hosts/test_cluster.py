@@ -44,7 +44,7 @@ def load(admin: Administrator, shop: None) -> Load:
 def place_order(admin: Administrator) -> str:
     """Return the total of a new order, whose first payment fails."""
     order = {"id": str(uuid4()), "email": "ann@example.org", "card": "flaky", "items": {"tea": 2}}
-    done = admin.run("call", "-n", "webshop", "tasks.checkout", json.dumps({"order": order}))
+    done = admin.run("call", "-n", "webshop", "tasks.checkout", json.dumps(order))
     return str(json.loads(done.stdout)["total"])
 
 
