@@ -31,22 +31,26 @@ def summary(text: str) -> str:
     return f"{text.split()[0]} {len(text)} {hashlib.sha256(text.encode()).hexdigest()[:16]}"
 
 
-def _note(task: str, text: str) -> None:
+def is_long(task: str, number: int) -> bool:
+    """Return whether a call takes some seconds, so that a shutdown or an upgrade meets it."""
+    return number % 8 == (0 if task == "extend" else 4)
+
+
+def _work(task: str, text: str) -> None:
     with Path(LEDGER).open("a") as ledger:
         ledger.write(f"{task} {summary(text)}\n")
+    time.sleep(6 if is_long(task, int(text.split()[0])) else 0.1)
 
 
 @app.task(processor="first")
 def extend(text: str) -> str:
-    _note("extend", text)
-    # Long enough that a shutdown or an upgrade meets running calls.
-    time.sleep(6 if int(text.split()[0]) % 8 == 0 else 0.1)
+    _work("extend", text)
     return text + "+"
 
 
 @app.task(processor="second")
 def measure(text: str) -> str:
-    _note("measure", text)
+    _work("measure", text)
     return summary(text)
 
 

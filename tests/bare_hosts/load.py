@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.bare_hosts import ledger_app
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show
-from tests.bare_hosts.ledger_app import LEDGER, summary, text_of
+from tests.bare_hosts.ledger_app import LEDGER, is_long, summary, text_of
 from tests.bare_hosts.machines import ADMIN
 from tests.cluster import TIMEOUT, until
 
@@ -76,7 +76,17 @@ class Load:
         last = list(self._accepted().values())[-1]
         until(lambda: last in self._finished(), "the last call has a result", pause=1)
 
-    def runs_on(self, host: str) -> list[str]:
+    def await_long_call(self, host: str) -> None:
+        """Wait until a long call has just begun on a host."""
+        earlier = len(self._runs_on(host))
+
+        def has_begun() -> bool:
+            runs = map(str.split, self._runs_on(host)[earlier:])
+            return any(is_long(task, int(number)) for task, number, *_ in runs)
+
+        until(has_begun, f"a long call begins on {host}", pause=0.5)
+
+    def _runs_on(self, host: str) -> list[str]:
         """Return the lines of a host's ledger that belong to the latest `running`."""
         lines = self._site.sh(host, f"[ ! -e {LEDGER} ] || cat {LEDGER}").splitlines()
         return [line for line in lines if int(line.split()[1]) >= self._first]
@@ -87,7 +97,7 @@ class Load:
             number: error for number, (how, error) in self._sends().items() if how == "refused"
         }
         until(lambda: set(accepted.values()) <= self._finished(), "all calls end", pause=2)
-        runs = Counter(line for host in self._site.hosts for line in self.runs_on(host))
+        runs = Counter(line for host in self._site.hosts for line in self._runs_on(host))
         repeated = sorted(line for line, count in runs.items() if count > 1)
         processes = len((self._folder / "processes").read_text())
         show(

@@ -74,6 +74,7 @@ def test_a_second_command_runs_the_web_shop(admin: Administrator) -> None:
 @pytest.mark.parametrize("host", ["h2", "h3"])
 def test_a_host_reboots(site: Site, admin: Administrator, load: Load, host: str) -> None:
     with load.running():
+        load.await_long_call(host)
         with timed(f"shutdown of {host}"):
             site.power_off(host)
         admin.await_balance([other for other in HOSTS if other != host], ALL_EXECUTORS)
@@ -90,7 +91,7 @@ def test_a_host_joins_and_leaves(site: Site, admin: Administrator, load: Load) -
             admin.run("host", "install", "h4", *SLOTS)
         with timed("from there to balance"):
             admin.await_balance((*HOSTS, "h4"), ALL_EXECUTORS)
-        load.await_calls()
+        load.await_long_call("h4")
         with timed("removal of h4"):
             admin.run("host", "remove", "h4", "-y")
         admin.await_balance(HOSTS, ALL_EXECUTORS)
@@ -100,6 +101,7 @@ def test_a_host_joins_and_leaves(site: Site, admin: Administrator, load: Load) -
 def test_the_host_of_the_servers_reboots(site: Site, admin: Administrator, load: Load) -> None:
     """Nothing can accept a send while the only servers are down."""
     with load.running(allows_refusals=True):
+        load.await_long_call(SERVERS_HOST)
         with timed(f"reboot of {SERVERS_HOST}, until calls run again"):
             site.reboot(SERVERS_HOST)
             load.await_calls()
