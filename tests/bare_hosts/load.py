@@ -66,11 +66,11 @@ class Load:
 
     def await_calls(self) -> None:
         """Wait until ten further calls have been accepted, and the last of them has a result."""
-        wanted = len(self._accepted()) + 10
+        expected = len(self._accepted()) + 10
 
         def are_accepted() -> bool:
             assert self._sender.poll() is None, "the sender has failed"
-            return len(self._accepted()) >= wanted
+            return len(self._accepted()) >= expected
 
         until(are_accepted, "calls are accepted", pause=1)
         last = list(self._accepted().values())[-1]
