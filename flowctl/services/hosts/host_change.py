@@ -123,7 +123,7 @@ def _take_back(
         # A new connection, as the failure may be the loss of the other one.
         with host_access.connect(change.host, report) as shell:
             host_install.copy_order(shell, earlier, f"{found.path}/{found.release}/{plans.ORDER}")
-            _, agent = host_install.settle(control, shell, found, found.release)
+            _, agent = host_install.start_release(control, shell, found, found.release)
             if change.needs_new_workers:
                 new_workers = _workers(control, change) - old_workers
                 replace_workers(control, agent.name, report, pids=new_workers)

@@ -215,7 +215,7 @@ def activate(
         copy_order(shell, f"{found.path}/{host_install.ORDER}", file)
     else:
         shell.send(msgspec.json.encode(order), file)
-    return settle(control, shell, found, release, adds_api=adds_api)
+    return start_release(control, shell, found, release, adds_api=adds_api)
 
 
 def copy_order(shell: Shell, source: str, target: str) -> None:
@@ -224,7 +224,7 @@ def copy_order(shell: Shell, source: str, target: str) -> None:
     shell.run(["sh", "-c", script, "sh", source, target])
 
 
-def settle(
+def start_release(
     control: Control, shell: Shell, found: HostFacts, release: str, *, adds_api: bool = False
 ) -> tuple[Resident, Agent]:
     """Activate a release whose folder contains an order; raises as `activate` does."""
