@@ -255,17 +255,20 @@ class Worker:
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
         self._has_timeouts = bool(self._timeout()) or any(timeouts)
         is_new = before is None or needs_new_executors(before, assignment, self._identity)
+        added = new_tasks(before or assignment, assignment)
         if self._take_project(assignment.processor.generation) or is_new:
             self._reporter.executor_generation = assignment.processor.generation
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
-            self._triage.unloaded |= new_tasks(before or assignment, assignment)
+            self._triage.unloaded |= added
             if before and has_new_partitioned_task(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
         generation = assignment.processor.generation
-        has_files = self._identity.generation in (-1, generation) or (is_new and before is not None)
+        if not self._has_project(assignment):
+            self._triage.unloaded |= added
+        has_files = self._has_project(assignment) or (is_new and before is not None)
         if has_files and self._reporter.executor_generation == generation:
             self._stable.pool.set_version(assignment.processor.network_version)
         self._stable.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
@@ -277,13 +280,17 @@ class Worker:
         if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
             self._set_up_executors(self._setup)
 
+    def _has_project(self, assignment: Assignment) -> bool:
+        return self._identity.generation in (-1, assignment.processor.generation)
+
     def _take_project(self, generation: int) -> bool:
         """Change to the project files of a generation, once they are built; return whether executors lack them."""
         old = self._identity
         if old.generation in (-1, generation) or not (new := built_identity(old, generation)):
             return False
         self._identity, self._reporter.project_generation = new, generation
-        return new.paths != old.paths or self._reporter.executor_generation != generation
+        is_outdated = new.paths != old.paths or self._reporter.executor_generation != generation
+        return is_outdated or bool(self._triage.unloaded)
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
         """Cancel these calls, runs and canvases here; other deliveries are dropped on arrival."""
@@ -458,7 +465,8 @@ class Worker:
         self._reporter.set_start_error("")
         self._code.ready()
         self._partitions.has_loaded = True
-        self._triage.unloaded.clear()
+        if self._setup and self._has_project(self._setup):
+            self._triage.unloaded.clear()
         self._consume()
         self._stable.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
