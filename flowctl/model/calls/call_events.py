@@ -19,6 +19,8 @@ BATCH = "batch"
 """The kind of the event that contains the calls of one commit."""
 STARTED, ORPHANED = "started", "orphaned"
 """Actions of events that count the starts of a call, each of which may have crashed its worker."""
+AS_NEW_CALL = "as "
+"""Precedes the ID of the new call in the note of a replay or retry."""
 OUTCOMES = ("retried", "failed", "cancelled", "sent again")
 """Actions of events that reset this count."""
 BY_USER = Failure(type="cancelled", message="cancelled by a user")

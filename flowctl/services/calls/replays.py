@@ -17,6 +17,7 @@ from msgspec import Struct, structs
 
 from flowctl.errors import PublishFailed, Refused
 from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Pointer
@@ -165,9 +166,9 @@ def _failed(socket: Socket, letter: Message) -> Call:
 
 
 def not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Return those of these calls that did not run again in their run."""
-    again = {(call.replays, call.run_id) for call in of_run(control, calls)}
-    return [call for call in calls if (call.id, call.run_id) not in again]
+    """Return those of these calls that were not retried in their run."""
+    retried = control.store.traffic.retries.find_retries(calls)
+    return [call for call in calls if call.id not in retried]
 
 
 def _type(call: Call) -> str:
@@ -227,7 +228,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
     around = collectors_around(control, socket)
     _send(control, socket, as_late(message, around))
-    note(control, "replayed", [(old, f"as {call_id}")])
+    note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     ends = tuple(collector.socket for collector in around)
     return Repeat(old=old, id=call_id, run_id=message.run_id, ends_before=ends)
 
@@ -319,7 +320,7 @@ def _retry(
                 message = _as_same_call(control, call, message)
             _send(control, socket, as_late(message, around))
             if message.id != call.id:
-                note(control, "sent again", [(call, f"as {message.id}")])
+                note(control, "sent again", [(call, AS_NEW_CALL + message.id)])
             yield Repeat(old=call, id=message.id, run_id=call.run_id)
 
 

@@ -95,8 +95,8 @@ def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, lis
     # A canvas of a recipe that could not use its input has started no step, so it may start again.
     roots = [call for call in failed if call.id in canvases and "." in call.socket]
     unstarted = [call for call in roots if Breakage(Pointer(call.id, ()), call.id) in breakages]
-    retried = {(new.replays, new.run_id) for new in control.store.traffic.calls.replays([*own])}
-    return found | {call.id: [call] for call in unstarted if (call.id, call.run_id) not in retried}
+    retried = control.store.traffic.retries.find_retries(unstarted)
+    return found | {call.id: [call] for call in unstarted if call.id not in retried}
 
 
 def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import START
@@ -201,7 +202,7 @@ class _Planner:
         ids = list(lineage.calls)
         notes = self._calls.replay_notes(ids)
         found = {call.replays for call in self._calls.replays(ids)}
-        found |= {id_ for id_, note in notes if note.startswith("as ")}
+        found |= {id_ for id_, note in notes if note.startswith(AS_NEW_CALL)}
         # What an earlier plan sent is selected too. It is faulty only if a replaced version ran it.
         retried = {id_ for id_, note in notes if note == _IN_RUN}
         repeats = [

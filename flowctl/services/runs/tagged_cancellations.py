@@ -197,6 +197,7 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     failed = [call for call in run.calls if call.id in tagged and call.status is CallStatus.FAILED]
     ids = removed_failures.cancel(control, failed) if failed else []
     left = tagged_calls.unrecorded_outputs(run.calls, tagged)
+    tagged = tagged.union(*control.store.traffic.retries.find_retries(failed).values())
     for id_ in sorted(tagged - ended - elsewhere):
         try:
             ids.append(cancellations.request(control, id_))

@@ -10,7 +10,7 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.errors import StateDenied
-from flowctl.model.calls.call_events import AWAITED, BY_USER
+from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Breakage
 from flowctl.model.ids import CallId
@@ -21,8 +21,9 @@ from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, write_events
-from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow
+from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
+from flowctl.state.records.retention import is_retry_event
 
 _AWAITED = f"SELECT object, at FROM event WHERE object = {{0}} AND action = '{AWAITED}'"
 
@@ -55,6 +56,25 @@ class RetriedCalls(Repository):
             for some in chunks(ids)
         )
         return {id_ for rows in found for (id_,) in rows}
+
+    @reading
+    def find_retries(self, calls: Sequence[Call]) -> dict[CallId, set[CallId]]:
+        """Return the new calls with which these were retried in their runs.
+
+        A retry that is queued, untracked or deleted has no record, but the failure has an event.
+        """
+        runs = {call.id: call.run_id for call in calls}
+        found: dict[CallId, set[CallId]] = {}
+        for some in chunks(list(runs)):
+            noted = EventRow.object.in_(some), is_retry_event()
+            for old, note in select(self.database, [EventRow.object, EventRow.note], *noted):
+                found.setdefault(old, set()).add(note.removeprefix(AS_NEW_CALL))
+            fields = [CallRow.replays, CallRow.run_id, CallRow.id]
+            recorded = SQL("replays <> ''"), CallRow.replays.in_(some)
+            for old, run_id, new in select(self.database, fields, *recorded):
+                if run_id == runs[old]:
+                    found.setdefault(old, set()).add(new)
+        return found
 
     @reading
     def find_sent_again(self, sent_at: Mapping[CallId, datetime | None]) -> set[str]:

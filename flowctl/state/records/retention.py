@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.calls.call_events import GATHER
+from flowctl.model.calls.call_events import AS_NEW_CALL, GATHER
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
@@ -97,8 +97,7 @@ def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) ->
     """Return the conditions for the calls that ended earlier, and to which no open work refers.
 
     A failure is kept with its dead letter. So are the first call of its run, which has the key, the other
-    failed calls, which have a part of the state of its canvases, and the retries, without which a failure
-    would be retried again.
+    failed calls, which have a part of the state of its canvases, and the retries, which show their outcome.
     """
     where = [CallRow.at < before, CallRow.status.in_(sorted(TERMINAL))]
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
@@ -188,7 +187,13 @@ def _begins_open_run() -> Any:
 def event_may_expire() -> Any:
     """Return the condition that no retry depends on an event."""
     calls = CallRow.select(SQL("1")).where(CallRow.run_id == EventRow.run_id)
-    return ~(_is_of_gather() & fn.EXISTS(calls))
+    failure = CallRow.select(SQL("1")).where(CallRow.id == EventRow.object)
+    return ~(_is_of_gather() & fn.EXISTS(calls)) & ~(is_retry_event() & fn.EXISTS(failure))
+
+
+def is_retry_event() -> Any:
+    """Return the condition that an event names the new call with which a failure was retried."""
+    return (EventRow.action == "sent again") & EventRow.note.startswith(AS_NEW_CALL)
 
 
 def _is_of_gather() -> Any:

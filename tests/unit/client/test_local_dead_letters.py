@@ -266,3 +266,14 @@ def test_a_tagged_failure_is_cancelled_alone(start, monkeypatch, plugs):
         assert gone.calls == 1
         repair(flow, monkeypatch)
         assert flow.results("p.order") == [22]
+
+
+def test_the_queued_retry_of_a_tagged_failure_is_cancelled(start, monkeypatch):
+    sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
+    with start(sockets, ["each same", "same order", "order all on=error"]) as flow:
+        flow.send("p.each", [{"id": 1}, {"id": 2}])
+        replays.retry(flow._control, errors(flow, "p.order"))
+        tagged_cancellations.cancel(flow._control, ("order=1",), only_tagged=True)
+        monkeypatch.setenv("REPAIRED", "1")
+        flow.resume()
+        assert flow.results("p.order") == [22]

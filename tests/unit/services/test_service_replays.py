@@ -202,3 +202,27 @@ def test_a_failure_without_its_input_does_not_stop_the_retry_of_others(control: 
     ]
     replays.retry(control, chosen)
     assert [len(sent.body) for sent in queues.peek(control, "shop.store.save")] == [100_000]
+
+
+def retried_failure(control):
+    """Return the ID of the queued retry of a failure without a dead letter."""
+    control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
+    (repeat,) = replays.retry(control, replays.failures(control, Choice()), Payload(body=b"1"))
+    return repeat.id
+
+
+def test_a_failure_whose_retry_has_no_record_is_not_pending(control):
+    retried_failure(control)
+    assert ids(control, Choice()) == []
+    control.store.events.expire(control.clock.now() + timedelta(days=1))
+    assert ids(control, Choice()) == []
+    assert ids(control, Choice(repeated=True)) == ["a1"]
+
+
+def test_the_removal_of_a_failed_retry_does_not_revive_its_failure(control):
+    retry = failed_commit(
+        retried_failure(control), socket="store.save", run_id=RunId("a1"), replays="a1"
+    )
+    control.store.traffic.recorder.commit([retry])
+    assert removed_failures.remove(control, replays.failures(control, Choice())) == 1
+    assert ids(control, Choice()) == []
