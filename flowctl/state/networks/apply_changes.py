@@ -20,6 +20,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.naming import plug_queue, socket_queue
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.model.synonyms import current_of
+from flowctl.planning.desired_concurrency import is_serial
 from flowctl.recipe.changes.diff import Change
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import (
@@ -194,7 +195,22 @@ def request_processor(database: Database, network: str, name: str, desired: Desi
         retire(database, *deployments)
     else:
         kept = [*deployments, DeploymentRow.requested_status != Desired.REMOVED]
+        if desired is Desired.RUNNING:
+            kept.append(DeploymentRow.name.not_in(_standbys(database, network, name)))
         update(database, DeploymentRow, kept, requested_status=desired, **write_stamp(database))
+
+
+def _standbys(database: Database, network: str, name: str) -> list[str]:
+    """Return the paused deployments that the scheduler resumes when their predecessor has ended."""
+    specs = select(
+        database, [ProcessorRow.spec], *exactly(ProcessorRow, network=network, name=name)
+    )
+    if not specs or not is_serial(specs[0][0]):
+        return []
+    fields = [DeploymentRow.created_at, DeploymentRow.name, DeploymentRow.requested_status]
+    own = exactly(DeploymentRow, network=network, processor=name)
+    successors = sorted(select(database, fields, *own))[1:]
+    return [deployment for _, deployment, status in successors if status is Desired.PAUSED]
 
 
 def _followers(database: Database, network: str, user: str) -> list[str]:

@@ -149,3 +149,17 @@ def test_a_standby_is_resumed_by_any_leader_unless_its_processor_is_paused(
     assert fleet.place([Resume(**place)], term=term)
     planner.look()
     assert fleet.deployment("parse.deploy1").requested_status is Desired.PAUSED
+
+
+def test_a_standby_is_not_resumed_with_its_processor(control, beat, declare, term):
+    declare(parse={})
+    fleet = control.store.fleet
+    for number in (1, 2):
+        beat(f"h{number}")
+        place = {"processor": "parse", "agent": f"h{number}", "deployment": f"parse.deploy{number}"}
+        create = Create(network="shop", **place, concurrency=1, is_standby=number == 2)
+        assert not fleet.place([create], term=term)
+    control.store.flows.request("shop", "parse", Desired.PAUSED)
+    control.store.flows.request("shop", "parse", Desired.RUNNING)
+    assert fleet.deployment("parse.deploy1").requested_status is Desired.RUNNING
+    assert fleet.deployment("parse.deploy2").requested_status is Desired.PAUSED
