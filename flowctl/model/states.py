@@ -94,6 +94,8 @@ ACTIVE = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus
 
 SERVING = frozenset({DeploymentStatus.RUNNING, DeploymentStatus.UPDATING})
 """States in which a deployment accepts calls."""
+STARTED = SERVING | {DeploymentStatus.PAUSED}
+"""States in which a deployment has loaded its code."""
 
 ALIVE = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING, AgentStatus.SUSPECT})
 """States in which an agent keeps its deployments."""

@@ -106,7 +106,7 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
         with pytest.raises(InvalidInput, match="cannot read a pandas"):
             flow.last.size.send(frame.index)
         refused = net.cluster.invoke("rename", "processor", "senders/first", "next")
-        assert "workers of 0.5.0 run" in refused.stderr
+        assert "workers of 0.5.0 remain" in refused.stderr
         gather = ["first.step", "last.size", "--gather", "first.step", "--on-failure", "wait"]
         refused = net.cluster.invoke("-n", "senders", "add", "plug", *gather)
         assert "ignore on_failure" in refused.stderr

@@ -20,6 +20,7 @@ from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
+from flowctl.model.states import AgentStatus
 from flowctl.state.accounts.account_rules import UNUSED
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
@@ -327,6 +328,8 @@ def test_a_caller_reads_its_schema_and_learns_whether_its_processes_run(
         owner.migrate()
         assert not caller.upgrades.has_older_processes()
         stores.beat(owner, "h1", version=PREVIOUS.version)
+        assert caller.upgrades.has_older_processes()
+        owner.fleet.mark_agents(["h1"], AgentStatus.STOPPED, term=None)
         assert caller.upgrades.has_older_processes()
         stores.beat(owner, "h1", version=__version__)
         assert not caller.upgrades.has_older_processes()

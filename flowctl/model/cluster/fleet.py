@@ -20,6 +20,9 @@ BLOCKED_LOOP = "the event loop is blocked at "
 LONG_CALL = 5.0
 """Seconds from which a worker names a running call."""
 
+PREVIOUS = "0.5.0"
+"""The release whose processes may run beside those of this one."""
+
 
 class WrittenCopy(Struct, frozen=True, kw_only=True):
     """A checkout of a project or repository on a host, into which tasks have written."""

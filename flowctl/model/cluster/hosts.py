@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from msgspec import Struct
 
 SCHEDULER = "scheduler"
@@ -49,3 +51,4 @@ class HostAgent(Struct, frozen=True, kw_only=True):
     name: str
     labels: dict[str, str]
     pid: int
+    heartbeat_at: datetime

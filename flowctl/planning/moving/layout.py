@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections import defaultdict
 from functools import cached_property
 
-from flowctl.model.cluster.fleet import Deployment, Worker
-from flowctl.model.cluster.placement import Fleet
+from flowctl.model.cluster.fleet import PREVIOUS, Deployment, Worker
+from flowctl.model.cluster.placement import Fleet, PlacementStep
 from flowctl.model.networks.flow import Processor
-from flowctl.model.states import SERVING, DeploymentStatus, Desired, WorkerStatus
+from flowctl.model.states import STARTED, Desired, WorkerStatus
+from flowctl.planning.desired_concurrency import is_serial
 from flowctl.planning.free_capacity import FreeCapacity, is_gone
 from flowctl.planning.placement import Key
 
-_STARTED = SERVING | {DeploymentStatus.PAUSED}
 _WORKING = frozenset({WorkerStatus.RUNNING, WorkerStatus.PAUSED})
 
 
-def owner_of(deployment: Deployment) -> Key:
-    """Return the key of the processor of a deployment."""
-    return deployment.network, deployment.processor
+def owner_of(item: Deployment | PlacementStep) -> Key:
+    """Return the key of the processor of a deployment or step."""
+    return item.network, item.processor
 
 
 class Layout:
@@ -63,6 +63,14 @@ class Layout:
         """Return the processor of an active deployment."""
         return self.processors[owner_of(deployment)]
 
+    def waits_for_upgrade(self, deployment: Deployment) -> bool:
+        """Return whether a move needs a standby, which a scheduler on a host with 0.5.0 would never resume."""
+        return self._has_older_agents and is_serial(self.processor(deployment).spec)
+
+    @cached_property
+    def _has_older_agents(self) -> bool:
+        return any(agent.version == PREVIOUS for agent in self.fleet.agents)
+
     def worker(self, deployment: Deployment) -> Worker | None:
         """Return the worker of a deployment, if its agent has reported one."""
         return self._workers.get((deployment.agent, deployment.network, deployment.name))
@@ -87,4 +95,4 @@ class Layout:
     def is_ready(self, deployment: Deployment) -> bool:
         """Return whether a deployment has started, with exactly its executors."""
         is_complete = self.ready_executors(deployment) == self.executors(deployment)
-        return is_complete and deployment.status in _STARTED
+        return is_complete and deployment.status in STARTED

@@ -16,7 +16,7 @@ from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.planning.moving import move as one
 from flowctl.planning.moving.balance import Balance
 from flowctl.planning.moving.evacuation import Evacuation
-from flowctl.planning.moving.layout import Layout
+from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Goal, Move
 from flowctl.planning.moving.running_moves import RunningMoves
 from flowctl.planning.moving.targets import Targets
@@ -61,7 +61,7 @@ class Mover:
         self._targets.update(layout, now, stalled=stalled_agents(fleet), cut_off=cut_off)
         self._follow_goals(layout, now)
         usual = self._plan_usual(layout)
-        changing = {_owner(step) for step in usual.steps} | self.moves.keys()
+        changing = {owner_of(step) for step in usual.steps} | self.moves.keys()
         staying: list[tuple[Deployment, str]] = []
         steps = [*one.resume_standbys(layout, changing), *self._continue(layout, now, staying)]
         # Other steps change the load and the free room; the next run follows at once.
@@ -83,13 +83,13 @@ class Mover:
                 del self.moves[key]
         while True:
             usual = self._usual(self._with_surplus(layout.fleet), self._extension)
-            disturbed = self.moves.keys() & {_owner(step) for step in usual.steps}
+            disturbed = self.moves.keys() & {owner_of(step) for step in usual.steps}
             if not disturbed:
                 break
             for key in disturbed:
                 del self.moves[key]
         self._targets.record_scaling(
-            step.agent for step in usual.steps if layout.processors[_owner(step)].spec.scale
+            step.agent for step in usual.steps if layout.processors[owner_of(step)].spec.scale
         )
         return usual
 
@@ -160,7 +160,3 @@ class Mover:
             item.status is DeploymentStatus.RUNNING and layout.is_ready(item)
             for item in deployments
         )
-
-
-def _owner(step: PlacementStep) -> Key:
-    return step.network, step.processor

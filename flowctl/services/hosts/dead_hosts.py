@@ -15,10 +15,7 @@ from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome, Report
-
-SILENCE = 30.0
-"""Seconds without a heartbeat after which an agent counts as dead, also if no scheduler has noticed."""
+from flowctl.services.hosts.host_install import SILENCE, HostOutcome, Report
 
 
 def remove_or_forget(

@@ -18,6 +18,7 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.settings import Settings, redact
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
 from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.hosts import HostAgent
 from flowctl.model.states import GONE
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig, HostFacts
@@ -36,6 +37,8 @@ AT_ONCE = 50
 """Hosts that are served at the same time."""
 START_TIMEOUT = 60.0
 """Seconds for a started agent to register in the state database."""
+SILENCE = 30.0
+"""Seconds without a heartbeat after which an agent counts as dead, also if no scheduler has noticed."""
 _LOOK = 5.0
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
 
@@ -300,7 +303,8 @@ def check_installed(host: HostAddress, found: HostFacts) -> None:
 def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFacts) -> None:
     """Check that a host has an installation for this cluster.
 
-    If this user has other URLs, as through an SSH tunnel, its agent must be the one in the database.
+    If this user has other URLs, as through an SSH tunnel, its agent must send heartbeats to this database;
+    a recovered backup has the same agents, but no heartbeats.
 
     Raises:
         NotFound: it has none.
@@ -316,11 +320,28 @@ def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFac
         return
     there = look(shell, f"{found.path}/{host_install.CURRENT}")
     agent = control.store.hosts.agents().get(there.agent)
-    if not there.pid or agent is None or agent.pid != there.pid:
+    if (
+        not there.pid
+        or agent is None
+        or agent.pid != there.pid
+        or not _has_heartbeats(control, agent)
+    ):
         raise Refused(
             "it belongs to another cluster, or uses other URLs for this one while its agent does not run",
             remedy=f"select its --context, or move it to this one: flowctl host install {host.address}",
         )
+
+
+def _has_heartbeats(control: Control, agent: HostAgent) -> bool:
+    def look() -> waiting.ConditionState:
+        now = control.store.hosts.agents().get(agent.name, agent)
+        return waiting.ConditionState(now.heartbeat_at != agent.heartbeat_at, "no heartbeat")
+
+    try:
+        waiting.until(look, control.clock, timeout=SILENCE, longest=0.5)
+    except TimedOut:
+        return False
+    return True
 
 
 def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: WheelSet) -> None:

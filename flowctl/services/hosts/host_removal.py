@@ -22,6 +22,7 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
 
     Raises:
         NotFound: it is not installed there.
+        Refused: it belongs to another cluster.
     """
     control.may_write()
     with host_access.connect(host, report) as shell:
@@ -30,6 +31,8 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
             _delete(shell, found, found.built[-1], purge=purge)
             return HostOutcome(host.name, "removed")
         host_install.check_installed(host, found)
+        if found.order:
+            host_install.check_same(control, shell, host, found)
         there = host_install.look(shell, f"{found.path}/{plans.CURRENT}")
         if there.pid:
             _empty(control, there.agent, report)

@@ -17,8 +17,8 @@ from dataclasses import dataclass, replace
 
 from flowctl import __version__
 from flowctl.errors import FlowError
-from flowctl.model.cluster.fleet import Agent
-from flowctl.model.states import GONE, AgentStatus, DeploymentStatus, Desired
+from flowctl.model.cluster.fleet import PREVIOUS, Agent
+from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostFacts
 from flowctl.services import waiting
@@ -31,7 +31,6 @@ from flowctl.services.hosts.ssh import Shell
 from flowctl.services.hosts.worker_replacement import replace_workers
 from flowctl.text.formatting import first_of, plural
 
-_SERVING = frozenset({DeploymentStatus.RUNNING, DeploymentStatus.UPDATING, DeploymentStatus.PAUSED})
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE, _CLUSTER = "database", "cluster"
 """In place of the name of a host in reports."""
@@ -134,6 +133,9 @@ class Upgrade:
         others = [a.name for a in agents if a.version != __version__ and a.status not in GONE]
         if others:
             self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
+        if gone := [a.name for a in agents if a.version == PREVIOUS and a.status in GONE]:
+            self._report(_CLUSTER, f"agents of {PREVIOUS} that may return: {first_of(gone)}")
+            self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
 
     def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
         with connect(host, self._reporter(host)) as shell:
@@ -214,7 +216,7 @@ def other_workers(shell: Shell, path: str, release: str) -> list[int]:
 def served_deployments(control: Control, agent: str) -> frozenset[str]:
     """Return the names of the deployments that an agent serves."""
     found = control.store.fleet.deployments(agent=agent)
-    return frozenset(item.name for item in found if item.status in _SERVING)
+    return frozenset(item.name for item in found if item.status in STARTED)
 
 
 def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agent:
@@ -230,7 +232,7 @@ def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agen
             item.name
             for item in control.store.fleet.deployments(agent=agent.name)
             if item.name in before
-            and item.status not in _SERVING
+            and item.status not in STARTED
             and item.requested_status is Desired.RUNNING
         ]
         if now.pid != agent.pid:

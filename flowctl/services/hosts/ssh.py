@@ -19,7 +19,15 @@ from contextlib import contextmanager, suppress
 from tempfile import TemporaryDirectory
 from typing import IO, Any
 
-from flowctl.errors import Denied, FlowError, Misconfigured, Refused, TimedOut, Unavailable
+from flowctl.errors import (
+    Denied,
+    FlowError,
+    InvalidInput,
+    Misconfigured,
+    Refused,
+    TimedOut,
+    Unavailable,
+)
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -285,8 +293,13 @@ def arguments(address: str) -> list[str]:
 
     >>> arguments("h1"), arguments("me@h1:2222"), arguments("me@[::1]:22")
     (['h1'], ['-p', '2222', 'me@h1'], ['-p', '22', 'me@::1'])
+
+    Raises:
+        InvalidInput: `ssh` would read it as an option.
     """
     user, at, place = address.rpartition("@")
+    if any(part.lstrip("[").startswith("-") for part in (user, place)):
+        raise InvalidInput(f'invalid host "{address}"', remedy="write USER@HOST")
     found = _ADDRESS.fullmatch(place)
     if found is None:  # an IPv6 address without brackets
         return [address]

@@ -8,15 +8,16 @@ from typing import Any, cast
 
 import pytest
 
-from flowctl.errors import Refused, TimedOut, Unavailable
+from flowctl.errors import InvalidInput, Refused, TimedOut, Unavailable
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
 from flowctl.services.control import Control
-from flowctl.services.hosts import addresses, host_install, host_upgrade, installed_schema
+from flowctl.services.hosts import addresses, host_install, host_upgrade, installed_schema, ssh
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome, WheelSet
 from flowctl.services.hosts.wheels import Wheel
+from tests import stores
 from tests.fleets import START, agent, deployment
 
 OLD, NEW = "0.1.0-aaaaaaaa-0000", "0.2.0-bbbbbbbb-1111"
@@ -226,3 +227,21 @@ def test_an_agent_that_does_not_recover_is_reported(
 ) -> None:
     with pytest.raises(TimedOut, match=expected):
         healthy(Fleet(state))
+
+
+def test_a_host_is_not_taken_for_the_copy_of_its_agent_in_a_recovered_cluster(control, monkeypatch):
+    stores.beat(control.store, "a")
+    pid = control.store.hosts.agents()["a"].pid
+    there = Resident(agent="a", keeper="systemd", release=OLD, pid=pid, sentence="")
+    monkeypatch.setattr(host_install, "look", lambda *_: there)
+    monkeypatch.setattr(host_install, "SILENCE", 0.1)
+    host = HostAddress(address="a")
+    found = Hosts(monkeypatch).examine("a", host)
+    with pytest.raises(Refused, match="another cluster"):
+        host_install.check_same(control, None, host, found)
+
+
+@pytest.mark.parametrize("address", ["-oProxyCommand=x", "me@-oX", "[-oX]:22", "-oX@h1"])
+def test_an_address_is_never_an_option_of_ssh(address):
+    with pytest.raises(InvalidInput, match="invalid host"):
+        ssh.arguments(address)
