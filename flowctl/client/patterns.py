@@ -231,7 +231,7 @@ def pipeline(*steps: Any) -> Any:
     The result is that of the last step; an empty pipeline returns its input. For tasks, prefer `first | second`,
     whose types are checked.
     """
-    if compositions.are_of_tasks(steps):
+    if _are_of_tasks(steps):
         return compositions.pipeline(*steps)
     made = _parts(steps)
     nodes = tuple(pattern.node for pattern in made)
@@ -271,9 +271,11 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     Branches may also be tasks, or compositions with their own arguments. The result of
     `parallel(stock.s(1), price.s(2))` is a tuple.
     """
-    if compositions.are_of_tasks(branches):
+    if _are_of_tasks(branches):
         return compositions.parallel(*branches, errors=errors)
     made = _parts(branches)
+    if not made and errors == "stop":
+        return _NoBranches()
     node = Parallel(branches=tuple(pattern.node for pattern in made), keep=_keeps(errors))
     return Pattern(node, _session(made), f"parallel({_format_parts(made)}{_format_errors(errors)})")
 
@@ -352,6 +354,30 @@ def part(value: PatternPart) -> Pattern:
     raise InvalidInput(
         f"{value!r} cannot be part of a canvas", remedy="give sockets, or patterns of sockets"
     )
+
+
+class _NoBranches(Composition[list[Any]], Pattern):  # type: ignore[misc]
+    """`parallel([])`, which does not tell whether it is meant for tasks or for sockets."""
+
+    def __init__(self) -> None:
+        empty = compositions.parallel([])
+        Composition.__init__(self, empty.tree, empty.result, None)
+        Pattern.__init__(self, Parallel(branches=()), None, "parallel()")
+
+    __repr__ = Pattern.__repr__
+
+    def __or__(self, other: Any, /) -> Any:
+        kind = Pattern if _is_of_sockets(other) else Composition
+        return kind.__or__(self, other)
+
+
+def _is_of_sockets(value: object) -> bool:
+    return isinstance(value, PatternPart) and not isinstance(value, _NoBranches)
+
+
+def _are_of_tasks(values: Sequence[Any]) -> bool:
+    has_sockets = any(map(_is_of_sockets, compositions.flattened(values)))
+    return compositions.are_of_tasks(values) and not has_sockets
 
 
 def _parts(values: Iterable[Parts]) -> list[Pattern]:

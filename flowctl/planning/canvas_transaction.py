@@ -12,7 +12,6 @@ from msgspec import json, structs
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.canvas import (
     FAILURE,
-    RESULT_PLUG,
     Canvas,
     Path,
     Pointer,
@@ -144,15 +143,7 @@ class CanvasChanges:
     def _exit(self, canvas: Canvas, cause: CallId, value: Value, call_id: CallId) -> None:
         """Send the result of a canvas over the plugs of its processor."""
         if canvas.exit:
-            message = canvas.message().child(
-                call_id,
-                value,
-                plug=RESULT_PLUG if canvas.is_returned else "",
-                hops=canvas.hops + 1,
-                gathers=canvas.gathers,
-                canvas=canvas.outer,
-                sent_at=self.now,
-            )
+            message = canvas.report(call_id, value, self.now)
             self.outgoing.append((cause, Outgoing(queue=canvas.exit, message=message)))
 
 

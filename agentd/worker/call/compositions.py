@@ -1,7 +1,7 @@
 """Starts the composition that a function has returned, as a canvas. Pure.
 
-The call then waits, and ends with the canvas. If plugs, a gather or an outer canvas need its outcome, a message
-with `RESULT_PLUG` brings that back to its socket, where it passes on without running the function.
+The call then waits, and ends with the canvas. A message with `RESULT_PLUG` brings the outcome back to its socket,
+where it follows the plugs of that time without running the function.
 """
 
 from __future__ import annotations
@@ -45,18 +45,16 @@ def launch_composition(
     sockets = {
         name: socket_of_step(name, route.network, route.queues, route.names) for name in names
     }
-    gathers = message.gathers if outcome.gathers is None else outcome.gathers
-    is_followed = route.outbound or gathers or message.canvas
     canvas = Canvas(
         id=message.id,
         run_id=message.run_id,
         network=route.network,
         program=rename_sockets(composed.program, sockets),
         name=route.socket.name,
-        exit=route.socket.queue if is_followed else "",
+        exit=route.socket.queue,
         outer=message.canvas,
         reply_to=message.reply_to,
-        gathers=gathers,
+        gathers=message.gathers if outcome.gathers is None else outcome.gathers,
         hops=message.hops + 1,
         is_returned=True,
         values=composed.values,

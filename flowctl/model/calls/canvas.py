@@ -8,6 +8,7 @@ result (`state/calls/canvas.py`).
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from typing import Annotated, Union
 
 from msgspec import Struct
@@ -220,6 +221,18 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         """Return a message for the call that represents the canvas, or a pattern in it: the parent of its steps."""
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
+
+    def report(self, call_id: CallId, value: Value, sent_at: datetime | None = None) -> Message:
+        """Return the message that brings the outcome of the canvas to its `exit`."""
+        return self.message().child(
+            call_id,
+            value,
+            plug=RESULT_PLUG if self.is_returned else "",
+            hops=self.hops + 1,
+            gathers=self.gathers,
+            canvas=self.outer,
+            sent_at=sent_at,
+        )
 
 
 class Breakage(Struct, frozen=True):

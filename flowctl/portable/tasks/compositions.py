@@ -206,12 +206,12 @@ def composable(value: Any) -> Composable[Any, Any]:
 
 def are_of_tasks(parts: Sequence[Any]) -> bool:
     """Return whether the arguments of `parallel` or `pipeline` are made of tasks, not of the sockets of a `Flow`."""
-    return any(isinstance(part, (Composable, Composition)) for part in _flattened(parts))
+    return any(isinstance(part, (Composable, Composition)) for part in flattened(parts))
 
 
 def pipeline(*steps: Any) -> Any:
     """Return the same as `first | second | ...`."""
-    chained, *others = _flattened(steps)
+    chained, *others = flattened(steps)
     for step in others:
         chained |= step
     return chained
@@ -224,8 +224,8 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     """
     if errors != "stop":
         raise TypeError('tasks have no `errors`; use task.map(values, on_failure="omit")')
-    parts = _flattened(branches)
-    if not any(isinstance(part, Composition) for part in parts):
+    parts = flattened(branches)
+    if parts and not any(isinstance(part, Composition) for part in parts):
         return _SameInput([composable(part) for part in parts])
     if others := [part for part in parts if not isinstance(part, Composition)]:
         raise TypeError(
@@ -242,7 +242,8 @@ def _as_list(converter: Converter) -> Converter:
     return converter._replace(name="list", load=lambda value: list(converter.load(value)))
 
 
-def _flattened(parts: Sequence[Any]) -> list[Any]:
+def flattened(parts: Sequence[Any]) -> list[Any]:
+    """Return the arguments of `parallel` or `pipeline`, with the items of lists in their place."""
     return [
         item for part in parts for item in (part if isinstance(part, (list, tuple)) else (part,))
     ]

@@ -20,7 +20,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Pointer
+from flowctl.model.calls.canvas import RESULT_PLUG, Pointer
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
@@ -219,6 +219,11 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     control.may_write(Right.SEND, network)
     if _is_pattern(old):
         raise _not_in_recipe(old)
+    if old.plug == RESULT_PLUG:
+        raise Refused(
+            f"call {old.id} only passes on the result of a composition",
+            remedy=f"replay its task instead: flowctl replay {old.parent}",
+        )
     socket = control.store.flows.socket(place, network)
     edited = edited and _sendable_edit(control, network, old, edited)
     message = new_message(

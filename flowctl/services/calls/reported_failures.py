@@ -11,8 +11,17 @@ from collections.abc import Sequence
 
 from flowctl.errors import Refused
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, RESULT_PLUG, START, Breakage, Pointer, result_id
-from flowctl.model.calls.messages import INCOMPLETE
+from flowctl.model.calls.canvas import (
+    COMPLETE,
+    RESULT_PLUG,
+    START,
+    Breakage,
+    Pointer,
+    place_id,
+    result_id,
+)
+from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import owner
 from flowctl.model.states import CallStatus
@@ -22,7 +31,8 @@ from flowctl.services.networks import renamed_queues
 
 def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that a retry of these runs, each once, and the reports for which it runs none."""
-    steps = failed_steps(control, calls)
+    steps = {id_: list[Call]() for id_ in _detached_steps(control, calls)}
+    steps |= failed_steps(control, calls)
     causes = {cause.id: cause for call in calls for cause in steps.get(call.id, [call])}
     return list(causes.values()), [call for call in calls if steps.get(call.id) == []]
 
@@ -34,6 +44,11 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
         Refused: one of the calls is such a report.
     """
     found = failed_steps(control, calls)
+    if detached := _detached_steps(control, [call for call in calls if call.id not in found]):
+        raise Refused(
+            f"call {detached[0]} is a step of a canvas that has continued without it, or was removed",
+            remedy=f"flowctl replay {detached[0]} runs it as a new run, without the later steps",
+        )
     for call in (call for call in calls if call.id in found):
         steps = found[call.id]
         if _is_incomplete(call):
@@ -62,6 +77,14 @@ def without_composing_tasks(control: Control, calls: Sequence[Call]) -> list[Cal
     return [call for call in calls if not steps.get(call.id)]
 
 
+def with_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return these failed calls, and the failed steps of the canvases that they represent."""
+    canvases = _canvases(control, calls)
+    roots = [call for call in calls if canvases.get(call.id) == call.id]
+    steps = [step for some in failed_steps(control, roots).values() for step in some]
+    return list({call.id: call for call in (*calls, *steps)}.values())
+
+
 def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the failed steps behind each of these calls that is a report, also those of inner canvases."""
     found: dict[CallId, list[Call]] = {call.id: [] for call in calls if _is_incomplete(call)}
@@ -81,6 +104,32 @@ def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[C
         if not may_restart and (breakages or not is_own):
             found[call.id] = steps
     return found
+
+
+def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
+    """Return the failed steps for which no canvas waits: a retry would skip the later steps, and follow plugs."""
+    traffic = control.store.traffic
+    started = [call for call in calls if call.parent and not call.plug and "." in call.socket]
+    if not started:
+        return []
+    parents = traffic.calls.find(sorted({call.parent for call in started}))
+    patterns = {parent.id for parent in parents if "." not in parent.socket}
+    branches = {place_id(one.id, (index,)) for one in parents for index in range(one.outputs)}
+    steps = [call.id for call in started if call.parent in patterns or call.id in branches]
+    awaited = {breakage.cause for breakage in traffic.retries.breakages(causes=steps)}
+    return [step for step in steps if step not in awaited]
+
+
+def awaited_reports(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Message]]:
+    """Return the reports of canvases that have failed with these calls, if a gather or join waits for them.
+
+    Each has a message with its tickets, in place of a dead letter.
+    """
+    traffic = control.store.traffic
+    canvases = sorted({*_canvases(control, calls).values()})
+    found = traffic.retries.find_reports(canvases, [call.id for call in calls])
+    reports = traffic.retries.find_awaited(traffic.calls.ended_calls(sorted(found)))
+    return [(report, found[report.id].report(report.id, NULL)) for report in reports]
 
 
 def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, list[Call]]:

@@ -11,8 +11,9 @@ from flowctl.model.calls.messages import INCOMPLETE, Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue
-from flowctl.services.calls import replays
+from flowctl.services.calls import replays, reported_failures
 from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes
 from flowctl.text.formatting import plural
@@ -24,17 +25,22 @@ _Letters = dict[str, list[tuple[Call, Message]]]
 def remove(control: Control, calls: Sequence[Call]) -> int:
     """Delete failed calls with their dead letters; return their number.
 
-    For the gathers and joins that wait for them, they end as cancelled calls do.
+    For the gathers and joins that wait for them, they end as cancelled calls do. A canvas is deleted with its
+    failed steps, which could not continue it.
 
     Raises:
         Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
         TimedOut: the dead letter of one has not reached its queue.
     """
+    calls = reported_failures.with_steps(control, calls)
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
     letters = _letters_by_queue(control, calls)
     gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
-    present, _ = replays.by_removed_socket(control, [call for call in calls if call.id not in gone])
+    reports = reported_failures.awaited_reports(control, calls)
+    with_tickets = {*gone, *(report.id for report, _ in reports)}
+    others = [call for call in calls if call.id not in with_tickets]
+    present, _ = replays.by_removed_socket(control, others)
     stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
     calls = [call for call in calls if call.id not in stranded]
     if not calls:
@@ -42,7 +48,8 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
     _end_letters(control, letters)
-    kept = _cancel_awaited(control, calls)
+    kept = _end_reports(control, reports) & {call.id for call in calls}
+    kept |= _cancel_awaited(control, calls)
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -68,6 +75,7 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
         subject = f"call/{call.id}"
         command = f"flowctl cancel {subject}"
         call_changes.record(control, "cancel", command, [call], subject, "cancelled")
+    _end_reports(control, reported_failures.awaited_reports(control, chosen))
     _end_letters(control, _letters_by_queue(control, chosen))
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
@@ -89,6 +97,16 @@ def _end_letters(control: Control, letters: _Letters) -> None:
         unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
         for call, _ in pairs:
             backlog.forget_letter(control, dead_queue(queue), call.id)
+
+
+def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:
+    """Let gathers and joins no longer wait for failed canvases, and return the IDs of the cancelled reports."""
+    places = renamed_queues.present_sockets(control, [call for call, _ in reports])
+    for call, message in reports:
+        unrun_calls.give_up(control, ".".join(places[call.id]), [(call, message)])
+    ids = {call.id for call, _ in reports}
+    control.store.traffic.retries.give_up(sorted(ids))
+    return ids
 
 
 def _cancel_awaited(control: Control, calls: Sequence[Call]) -> set[CallId]:

@@ -14,7 +14,7 @@ from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import START
+from flowctl.model.calls.canvas import RESULT_PLUG, START
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.messages import Message, Outgoing
@@ -160,7 +160,8 @@ class _Planner:
             elif call.id in origins:
                 self._skips[call.id] = Skip.FOLLOWS
             elif "." not in call.socket or (
-                lineage.pattern_of(call) and call.status is CallStatus.FINISHED
+                (call.plug == RESULT_PLUG or lineage.pattern_of(call))
+                and call.status is CallStatus.FINISHED
             ):
                 self._skips.setdefault(call.id, Skip.CANVAS)
 

@@ -183,6 +183,11 @@ class Calls(Repository):
         return batches
 
     @reading
+    def find(self, ids: Sequence[str]) -> list[Call]:
+        """Return those of these calls that are recorded."""
+        return [call for some in chunks(ids) for call in self._list_calls(CallRow.id.in_(some))]
+
+    @reading
     def replays(self, ids: Sequence[str]) -> list[Call]:
         """Return the calls that repeat one of these, oldest first."""
         found: list[Call] = []

@@ -20,8 +20,10 @@ from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
+from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
+from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.call_rows import write_omissions
@@ -102,17 +104,20 @@ class Cancels(Repository):
         mine = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
         if not (rows := select(self.database, [SlotRow.socket], *mine)):
             return False
-        after = self._aftermath(call_id, rows[0][0], now)
+        after = self._aftermath_of_value(call_id, rows[0][0], now)
         if not self._let_go([call_id]):
             return False
         self._close([CallRow.id == call_id])
         if after:
-            put(self.database, [(call_id, sent) for sent in after.outgoing])
-            write_omissions(self.database, after.records)
+            self._write_aftermath(call_id, after)
             update(self.database, CallRow, [CallRow.id == call_id], outputs=after.outputs)
         return True
 
-    def _aftermath(self, call_id: CallId, queue: str, now: datetime) -> Aftermath | None:
+    def _write_aftermath(self, call_id: CallId, after: Aftermath) -> None:
+        put(self.database, [(call_id, sent) for sent in after.outgoing])
+        write_omissions(self.database, after.records)
+
+    def _aftermath_of_value(self, call_id: CallId, queue: str, now: datetime) -> Aftermath | None:
         """Return what follows for the gathers and joins that wait for a value in a join by a field.
 
         Raises:
@@ -120,8 +125,7 @@ class Cancels(Repository):
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
-        network, _, socket = queue.partition(".")
-        collectors = read_collectors(self.database, network)
+        collectors = read_collectors(self.database, queue.partition(".")[0])
         if not collectors.reach(queue):
             return None
         if (account := Accounts(self.database).current()) and account.hides_payloads:
@@ -130,12 +134,7 @@ class Cancels(Repository):
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run",
             )
         for _, slot in load_values(self.database, SlotRow.call_id == call_id):
-            call = call_of(
-                slot.message, network=network, socket=socket, status=CallStatus.CANCELLED,
-                worker="", agent="", outputs=0,
-            )  # fmt: skip
-            tickets = Tickets.of(collectors, queue, slot.message.gathers)
-            return after_cancellation(tickets, slot.message, replace(call, finished_at=now))
+            return _aftermath(collectors, queue, slot.message, now)
         return None
 
     @writing
@@ -146,20 +145,24 @@ class Cancels(Repository):
         if not self._lock_canvases(CanvasRow.id.in_(ids)):
             return False
         now = self.database.clock.now()
-        self._notify_outer(canvas_id, now)
+        self._notify_awaiting(canvas_id, now)
         self._drop(ids, now)
         close_patterns(self.database, patterns_of(self.database, ids), CallStatus.CANCELLED, now)
         self._close([CallRow.id.in_(ids)])
         forget_canvases(self.database, ids)
         return True
 
-    def _notify_outer(self, canvas_id: CallId, now: datetime) -> None:
-        """Tell the canvas that contains this one as a step that no result will follow."""
-        turn = CanvasChanges(now)
+    def _notify_awaiting(self, canvas_id: CallId, now: datetime) -> None:
+        """Tell the canvas, gathers and joins that wait for this canvas that no result will follow."""
         for (canvas,) in select(self.database, [CanvasRow.canvas], CanvasRow.id == canvas_id):
             if canvas.outer:
+                turn = CanvasChanges(now)
                 turn.exit_broken(canvas, canvas.id, BY_USER)
-        put(self.database, turn.outgoing)
+                put(self.database, turn.outgoing)
+            elif canvas.exit:
+                message = replace(canvas.message(), gathers=canvas.gathers, hops=canvas.hops)
+                collectors = read_collectors(self.database, canvas.exit.partition(".")[0])
+                self._write_aftermath(canvas_id, _aftermath(collectors, canvas.exit, message, now))
 
     def _within(self, canvas_id: CallId) -> list[CallId]:
         """Return a canvas and all canvases nested in it."""
@@ -284,3 +287,14 @@ def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) 
     ended = [(id_, network) for id_, network, status in calls if status != CallStatus.FAILED]
     keys = [key for id_, network in ended for key in (alone(id_), in_network(network, alone(id_)))]
     delete(database, DroppedRow, DroppedRow.id.in_(keys))
+
+
+def _aftermath(collectors: Collectors, queue: str, message: Message, now: datetime) -> Aftermath:
+    """Return what follows for the gathers and joins that wait for a cancelled message of a socket."""
+    network, _, socket = queue.partition(".")
+    call = call_of(
+        message, network=network, socket=socket, status=CallStatus.CANCELLED, worker="", agent="",
+        outputs=0,
+    )  # fmt: skip
+    tickets = Tickets.of(collectors, queue, message.gathers)
+    return after_cancellation(tickets, message, replace(call, finished_at=now))

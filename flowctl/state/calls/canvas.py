@@ -130,6 +130,21 @@ class Canvases:
             for canvas, path, cause in select(self._database, fields, condition, order=fields[:2])
         ]
 
+    def failure_reports(self, ids: Sequence[CallId], causes: Sequence[str]) -> dict[CallId, Canvas]:
+        """Return the canvas of each call that reports the failure of these canvases or steps, also in outer ones."""
+        found: dict[CallId, Canvas] = {}
+        while ids or causes:
+            broken = [breakage.pointer.canvas for breakage in self.breakages((), causes)]
+            reports = {
+                report: canvas
+                for canvas in self._trees([*ids, *broken]).values()
+                for report in self._reports(canvas, CallStatus.FAILED)
+            }
+            ids = ()
+            causes = sorted(reports.keys() - found.keys())
+            found |= reports
+        return found
+
     def abandon(self, id_: CallId) -> str:
         """Close the reports of a canvas that starts again as another call; return its pointer in an outer one."""
         canvas = self._trees([id_]).get(id_)

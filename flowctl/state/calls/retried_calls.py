@@ -12,7 +12,7 @@ from peewee import SQL
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import Breakage
+from flowctl.model.calls.canvas import Breakage, Canvas
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.cancels import Cancels
@@ -120,6 +120,13 @@ class RetriedCalls(Repository):
     ) -> list[Breakage]:
         """Return where these canvases have failed, and where these calls have failed a canvas."""
         return Canvases(self.database).breakages(canvases, causes)
+
+    @reading
+    def find_reports(
+        self, canvases: Sequence[CallId], steps: Sequence[str]
+    ) -> dict[CallId, Canvas]:
+        """Return the canvas of each call that reports the failure of these canvases or steps."""
+        return Canvases(self.database).failure_reports(canvases, steps)
 
     @writing
     def abandon_canvas(self, id_: CallId) -> str:

@@ -14,6 +14,7 @@ from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
+from flowctl.services.runs import removed_failures
 from tests.composing_app import SOURCE
 
 
@@ -213,3 +214,57 @@ def test_a_task_cannot_send_a_composition(flow, shop):
 def test_a_mistake_is_refused_before_anything_is_sent(shop, build, message):
     with pytest.raises(TypeError, match=message):
         build(shop)
+
+
+def errors(flow, **choice):
+    flow.failures()
+    return replays.failures(flow._control, replays.Choice(**choice))
+
+
+def has_incomplete_gather(flow):
+    return [call.failure.type for call in errors(flow, socket="tasks.summary")] == ["incomplete"]
+
+
+def test_a_cancelled_task_is_not_awaited_by_its_gather(flow, shop):
+    handle = shop.split.send([shop.Order(1, ["samovar"]), shop.Order(2, [])])
+    flow.approvals(shop.review)
+    waiting = [call for call in handle.trace() if call.status == "waiting"]
+    (task,) = [call for call in waiting if call.socket == "tasks.plugged"]
+    flow._control.store.traffic.cancels.cancel_canvas(task.id)
+    flow.advance(10)
+    assert has_incomplete_gather(flow)
+
+
+@pytest.mark.parametrize("socket", ["tasks.price", "tasks.checkout", "tasks.plugged"])
+def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, shop, socket):
+    shop.split.send([shop.Order(1, ["pot"]), shop.Order(2, [])])
+    removed_failures.remove(flow._control, errors(flow, socket=socket))
+    flow.advance(10)
+    assert has_incomplete_gather(flow)
+
+
+def test_the_outcome_of_a_composition_is_not_replayed_as_an_input(flow, shop):
+    handle = shop.count_down.send(1)
+    flow.results(shop.count_down)
+    (outcome,) = [call for call in handle.trace() if call.plug == "(result)"]
+    with pytest.raises(Refused, match="only passes on"):
+        replays.replay(flow._control, outcome.id)
+
+
+def test_an_omitted_step_is_not_retried(flow, shop):
+    shop.price.map(["pot", "cup"], on_failure="omit").call()
+    failed = errors(flow)
+    assert replays.retriable(flow._control, failed)[0] == []
+    with pytest.raises(Refused, match="continued without it"):
+        replays.retry(flow._control, failed, named=True)
+
+
+def test_a_task_is_removed_with_its_failed_step(flow, shop):
+    handle = shop.checkout.send(shop.Order(1, ["pot"]))
+    removed_failures.remove(flow._control, errors(flow, names=(handle.id,)))
+    assert errors(flow, socket="tasks.price") == []
+
+
+def test_an_empty_list_of_branches_is_a_composition(flow, shop):
+    assert parallel([]).then(shop.summary).call() == []
+    assert (parallel([]) | shop.summary).call() == []
