@@ -12,7 +12,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference simulate chaos faults screens versions clean
+.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference docs simulate chaos faults screens versions clean
 .PHONY: .quick-servers .oldest-tests .hosts-tests .slow-tests
 .DEFAULT_GOAL := help
 
@@ -110,8 +110,12 @@ bench: $(VENV)/.installed-dev  ## Measure flowctl and other systems (BENCH=race 
 figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README.md from docs/speed.json
 	$(PY) -m tests.bench report $(or $(JSON),docs/speed.json)
 
-reference: $(VENV)/.installed-dev  ## Write the commands, recipe keys and settings into docs/reference
+reference: $(VENV)/.installed-dev  ## Write the commands, Python interface, recipe keys and settings into docs/reference
 	$(PY) -m tests.reference
+
+docs: $(VENV)/.installed  ## Build the manual as a site with search, in build/docs
+	$(BIN)/uv tool run -q --with mkdocs-material==9.8.3 mkdocs==1.6.1 build -f .ci/mkdocs.yml
+	@echo "To read it: python3 -m http.server --bind 127.0.0.1 -d build/docs"
 
 simulate: $(VENV)/.installed-dev servers  ## Check generated flows, locally, with operations and on daemons (FLOWS=20000 HISTORIES=10000 DAEMONS=200 SEED=0)
 	$(PY) -m tests.simulation --flows $(or $(FLOWS),20000) --histories $(or $(HISTORIES),10000) --daemons $(or $(DAEMONS),200) --first $(or $(SEED),0)

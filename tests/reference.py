@@ -1,4 +1,4 @@
-"""`make reference`: write the commands, recipe keys and settings into the pages of docs/reference.
+"""`make reference`: write the commands, Python interface, recipe keys and settings into the pages of docs/reference.
 
 Each page has marks, `<!-- generated: NAME -->` and `<!-- end -->`; the text around them is kept.
 """
@@ -38,9 +38,10 @@ from flowctl.recipe.syntax.kinds import (
 from flowctl.recipe.syntax.schema import RECIPE
 from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
+from tests import python_reference
 from tests.pages import DOCS, GENERATED, anchor
 
-_NAMES = ("celery", "cli", "commands", "recipe", "settings")
+_NAMES = ("celery", "cli", "commands", "python", "recipe", "settings")
 PAGES = [DOCS / "reference" / f"{name}.md" for name in _NAMES]
 
 
@@ -229,6 +230,7 @@ BLOCKS: dict[str, Callable[[], Iterable[str]]] = {
     "exits": lambda: [
         _table(("code", "meaning"), [(str(code), _text(text)) for code, text in MEANINGS.items()])
     ],
+    "python": python_reference.paragraphs,
     "recipe": lambda: _RecipeKeys().paragraphs(),
     "settings": settings,
     "agentd": lambda: _daemon(agentd.command_line(), WorkerTimeouts, agentd.SIGNALS),

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+import flowctl
+from tests import python_reference
 from tests.pages import DOCS, FENCE, GENERATED, PAGES, anchor, name
 
 MAX_LINES = 350
@@ -58,3 +60,8 @@ def test_pages_that_the_source_names_exist() -> None:
     }
     assert named
     assert {path for path in named if not (DOCS / path).exists()} == set()
+
+
+def test_the_reference_has_every_public_name() -> None:
+    listed = {name for names in python_reference.SECTIONS.values() for name in names}
+    assert set(flowctl.__all__) - listed == {"__version__"}

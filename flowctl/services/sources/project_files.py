@@ -17,7 +17,9 @@ from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Uplo
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
 from flowctl.text.formatting import first_of, size
 
-_NEVER = frozenset({".git", ".hg", ".svn", "__pycache__"})
+_NEVER = frozenset(
+    {".git", ".hg", ".svn", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache"}
+)
 _ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
 _REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
 _SECRET_NAME = re.compile(
