@@ -24,7 +24,8 @@ _SHORTEN = f"""
 cd /tmp
 python3 -c 'import json, sys; print(*json.load(sys.stdin)["authority"].values(), sep="")' \\
     < {FOLDER}/secrets.json > authority.pem
-openssl x509 -in {POSTGRES_PEM} -CA authority.pem -days 20 -out short.pem
+openssl req -x509 -key {POSTGRES_PEM} -subj /CN=short -CA authority.pem -days 20 \\
+    -addext subjectAltName=DNS:h1 -addext basicConstraints=CA:FALSE -out short.pem
 openssl pkey -in {POSTGRES_PEM} >> short.pem
 tee {POSTGRES_PEM} < short.pem > {RABBITMQ_PEM}
 systemctl reload postgresql
