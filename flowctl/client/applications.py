@@ -9,8 +9,9 @@ from typing import Generic, NamedTuple, TypeVar
 
 from flowctl.client.session import FRESH, ClientSession
 from flowctl.clock import within
+from flowctl.config import cluster_use
 from flowctl.config.dev_instances import sender_settings
-from flowctl.errors import InvalidInput, NotFound, StateUnavailable
+from flowctl.errors import InvalidInput, NotFound, Refused, StateUnavailable
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import name_of, receiver_of, socket_of
@@ -50,7 +51,17 @@ class ApplicationCluster(ABC, Generic[App]):
 
     @property
     def session(self) -> ClientSession:
-        """The session of this process, from flowctl's settings."""
+        """The session of this process, from flowctl's settings.
+
+        Raises:
+            Refused: a `LocalFlow` is open.
+        """
+        if cluster_use.local_flows:
+            remedy = "use the `send` of the LocalFlow, or run the task eagerly"
+            message = (
+                f"{self.framework.title()} would reach a real cluster, also inside of LocalFlow"
+            )
+            raise Refused(f"{message}; {remedy}", remedy=remedy)
         if self._session is None:
             with self._lock:
                 if self._session is None:

@@ -22,6 +22,7 @@ from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
 from flowctl.client.values import arguments, payload, payload_of, value_of
+from flowctl.config import cluster_use
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -107,6 +108,8 @@ class LocalFlow:
             self._lock = LOCK
             self._queue.sent = []
             stack.enter_context(sending.installed(_Dispatcher(self)))
+            cluster_use.local_flows.append(self)
+            stack.callback(cluster_use.local_flows.remove, self)
             stack.callback(self._flow.close)
             self._opened = stack.pop_all()
         return self

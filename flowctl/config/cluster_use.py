@@ -1,4 +1,4 @@
-"""Lets the pytest plugin see which cluster a `Flow` uses, without importing the client."""
+"""Keeps tests from real clusters; the pytest plugin reads this without importing the client."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 observers: list[Callable[[bool], None]] = []
 """Called by `note_use`; one that raises prevents the use."""
+local_flows: list[object] = []
+"""Each `LocalFlow` that is open."""
 
 
 def note_use(*, is_configured: bool) -> None:

@@ -21,6 +21,7 @@ import pytest
 from celery import Celery, exceptions, group
 from kombu.exceptions import ChannelError, OperationalError
 
+from flowctl import LocalFlow
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
 from flowctl.model.calls.calls import Call
@@ -305,6 +306,21 @@ def test_a_send_to_an_unknown_queue_raises_and_keeps_the_others(tasks: Any, tmp_
     with pytest.raises(RuntimeError, match='the queue "unknown": it is not applied'):
         result.get(TIMEOUT)
     until(lambda: sorted(lines(notes)) == ["('celery',)", "('threads',)"], "the others have run")
+
+
+@pytest.mark.quick
+def test_a_chord_whose_body_has_an_unknown_queue_fails_a_call(cluster: Cluster, tasks: Any) -> None:
+    celery.chord([tasks.add.s(1), tasks.add.s(2)], tasks.add.s([]).set(queue="late")).delay()
+    until(lambda: "late" in cluster.flowctl("errors", "-o", "json"), "it can be retried")
+
+
+@pytest.mark.quick
+def test_a_local_flow_keeps_celery_from_the_cluster(tasks: Any) -> None:
+    with LocalFlow():
+        for signature in (tasks.add.s(1), group(tasks.add.s(1), tasks.add.s(2))):
+            with pytest.raises(Refused, match="Celery would reach a real cluster"):
+                signature.delay()
+    assert tasks.add.delay(1).get(TIMEOUT) == 1
 
 
 @pytest.mark.quick

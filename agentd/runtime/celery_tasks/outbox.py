@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
+from inspect import currentframe
+from traceback import walk_stack
 from typing import TYPE_CHECKING, Any
 
 from flowctl.portable.celery.messages import CELERY
@@ -19,6 +21,19 @@ if TYPE_CHECKING:
 
 HELD_FOR = 1.0
 """Seconds for which a send waits for the outcome of its call."""
+_CANVAS_MODULES = ("celery.backends.", "celery.app.builtins", f"{__package__}.backend")
+"""They send the bodies of chords, errbacks and the members of groups."""
+
+
+def _is_for_canvas() -> bool:
+    """Return whether Celery sends to continue a canvas; its tracer has a state once the function has ended."""
+    for frame, _ in walk_stack(currentframe()):
+        module = frame.f_globals.get("__name__", "")
+        if module.startswith(_CANVAS_MODULES):
+            return True
+        if module == "celery.app.trace" and frame.f_locals.get("state"):
+            return True
+    return False
 
 
 class Outbox:
@@ -93,16 +108,20 @@ class Outbox:
             raise self._refusal
 
     def _check_queue(self, message: TaskMessage | Enqueued) -> None:
-        """Raise RuntimeError if a task's queue is not applied; the worker would refuse all sends with it."""
+        """Raise RuntimeError if a task's queue is not applied; the worker would refuse all sends with it.
+
+        Celery would swallow that error in a canvas. There the refusal fails the call, which can be retried.
+        """
         socket, own = self.prefix + message.socket, self.call["context"]["socket"]
         if socket in self._reachable or socket.partition(".")[0] == own.partition(".")[0]:
             return
         refusal = ""
         with suppress(RuntimeError):  # a worker of 0.5.0 does not know this request
             refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
-        if refusal:
+        if not refusal:
+            self._reachable.add(socket)
+        elif not _is_for_canvas():
             raise RuntimeError(refusal)
-        self._reachable.add(socket)
 
     def _commit_alone(self, message: TaskMessage | Enqueued, body: bytes) -> None:
         try:
