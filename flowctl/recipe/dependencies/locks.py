@@ -1,6 +1,7 @@
 """Find the local packages in a lock file, and the names that a project may need.
 
-Markers, versions and origins are left to the tool that installs from it.
+Versions and origins are left to the tool that installs from it. Markers matter only for local packages:
+a folder that is imported would hide the package that the tool selects in its place.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def inspect_uv(
     roots = [{"name": root["name"], "extra": extras}, *select("group", groups, known)]
     needs = _add_needed(found, entries, _needs(roots))
     used = [(package, extra) for name, extra in needs for package in entries[name]]
-    for package in (package for package, extra in used if not extra):
+    for package in _uv_selected(found, entries, root, extras, groups):
         for key in package["source"].keys() & _UV_PATHS:
             _add_path(found, package["name"], package["source"][key])
     found.outdated = outdated.of_uv(found, used, entries, groups)
@@ -56,8 +57,10 @@ def inspect_poetry(found: Dependencies, extras: Sequence[str], groups: Sequence[
     needed = pyproject.requirements(found, table, extras, groups)
     pyproject.add_folder(found, found.top)
     for name, _ in _add_needed(found, entries, _needs(item.name for item in needed)):
-        for source in (dig(package, "source") for package in entries[name]):
-            if source.get("type") in ("directory", "file"):
+        for package in entries[name]:
+            source = dig(package, "source")
+            is_local = source.get("type") in ("directory", "file")
+            if is_local and _poetry_selects(found, table, package, extras):
                 _add_path(found, name, source["url"])
     found.outdated = outdated.of_poetry(found, table, needed, entries)
 
@@ -103,6 +106,54 @@ def _uv_member(found: Dependencies, entries: _Entries, folder: str) -> tuple[str
         raise ValueError(f"it locks a workspace; set `path` to one of {', '.join(members)}")
     place = max(around, key=len)
     return place, members[place]
+
+
+def _uv_selected(
+    found: Dependencies,
+    entries: _Entries,
+    root: Table,
+    extras: Sequence[str],
+    groups: Sequence[str],
+) -> list[Table]:
+    """Return the entries that uv installs on this platform."""
+    own = f"{len(root['name'])}-{root['name']}"
+    # Markers have these names for what is declared as conflicting.
+    chosen = {f"project-{own}", *(f"group-{own}-{name}" for name in groups)}
+    chosen |= {f"extra-{own}-{name}" for name in extras}
+    pending = [{"name": root["name"], "source": root["source"], "extra": extras}]
+    pending += (item for name in groups for item in dig(root, "dev-dependencies", name))
+    reached: list[tuple[Table, str]] = []
+    for item in pending:
+        if is_flowctl(item["name"]) or not found.applies(item.get("marker", ""), chosen):
+            continue
+        for name, extra in _needs([item]):
+            chosen.add(f"extra-{len(name)}-{name}-{extra}")
+            keys = ("optional-dependencies", extra) if extra else ("dependencies",)
+            for package in entries[name]:
+                is_meant = item.get("source", package["source"]) == package["source"]
+                if is_meant and (package, extra) not in reached:
+                    reached.append((package, extra))
+                    pending += dig(package, *keys)
+    return [package for package, extra in reached if not extra]
+
+
+def _poetry_selects(
+    found: Dependencies, table: Table, package: Table, extras: Sequence[str]
+) -> bool:
+    """Return whether a local package is for this platform; before format 2.1, only pyproject.toml says so."""
+    markers = package.get("markers", "")
+    if isinstance(markers, dict):
+        by_group = (markers.get(group, "") for group in package["groups"])
+        return any(found.applies(marker, extras) for marker in by_group)
+    if "groups" in package:
+        return found.applies(markers, extras)
+    path = posixpath.normpath(package["source"]["url"])
+    named = [
+        keys
+        for _, keys in pyproject.sources_of(table)
+        if posixpath.normpath(keys.get("path", "")) == path
+    ]
+    return not named or any(pyproject.is_here(found, keys, extras) for keys in named)
 
 
 def _add_needed(found: Dependencies, entries: _Entries, roots: Iterable[_Need]) -> list[_Need]:

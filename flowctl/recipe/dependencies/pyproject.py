@@ -214,12 +214,15 @@ def requirements(
 
 
 def _groups(found: Dependencies, table: Table, names: Sequence[str]) -> Iterator[str]:
-    known = {name: list(items) for name, items in dig(table, "dependency-groups").items()}
+    standard = dig(table, "dependency-groups")
+    known = {str(canonicalize_name(name)): list(items) for name, items in standard.items()}
     poetry = dig(table, "tool", "poetry")
-    others = [(name, dig(group, "dependencies")) for name, group in dig(poetry, "group").items()]
-    for name, items in (*others, ("dev", dig(poetry, "dev-dependencies"))):
-        if items:
-            known.setdefault(name, []).extend(_of_poetry(found, items, is_optional=False))
+    for name, group in dig(poetry, "group").items():
+        items = known.setdefault(canonicalize_name(name), [])
+        items += _of_poetry(found, dig(group, "dependencies"), is_optional=False)
+        items += ({"include-group": other} for other in dig(group, "include-groups"))
+    if older := dig(poetry, "dev-dependencies"):
+        known.setdefault("dev", []).extend(_of_poetry(found, older, is_optional=False))
     if older := dig(table, "tool", "uv", "dev-dependencies"):
         known.setdefault("dev", []).extend(older)
     pending = list(names)
@@ -234,13 +237,17 @@ def _groups(found: Dependencies, table: Table, names: Sequence[str]) -> Iterator
 def _of_poetry(found: Dependencies, table: Table, *, is_optional: bool) -> Iterator[str]:
     """Yield the names, extras and versions in a table of Poetry that apply to this interpreter."""
     for name, keys in _entries(table):
-        is_here = (
-            keys.get("platform", "linux") == "linux"
-            and allows(keys.get("python", ""), found.python)
-            and found.applies(keys.get("markers", ""))
-        )
-        if is_here and name != "python" and keys.get("optional", False) == is_optional:
+        if is_here(found, keys) and name != "python" and keys.get("optional", False) == is_optional:
             yield f"{name}[{','.join(keys.get('extras', ()))}]{specifiers(keys.get('version', ''))}"
+
+
+def is_here(found: Dependencies, keys: Table, extras: Sequence[str] = ()) -> bool:
+    """Return whether a dependency of Poetry or a source of uv applies to this platform and interpreter."""
+    return (
+        keys.get("platform", "linux") == "linux"
+        and allows(keys.get("python", ""), found.python)
+        and found.applies(keys.get("markers") or keys.get("marker", ""), extras)
+    )
 
 
 def _entries(table: Table) -> Iterator[tuple[str, Table]]:

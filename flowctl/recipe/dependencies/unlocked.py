@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
+from packaging.utils import canonicalize_name
+
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
@@ -17,9 +19,10 @@ from flowctl.recipe.dependencies.collected import (
     is_outside,
     name_in,
 )
-from flowctl.recipe.syntax.requirements import local_package
+from flowctl.recipe.syntax.requirements import ARCHIVES, local_package
 
 _ADDRESS = re.compile(r"[\w+]+://[^\s;]+|^\w+@[\w.-]+:\S+")
+_MARKER = re.compile(r"\s;(.*)")
 _PUBLISHING = ("publish-url", "check-url")
 _FOLDERS = ("find-links", "url", "index-url", "extra-index-url")
 """The keys whose value may be a folder of packages."""
@@ -52,14 +55,21 @@ def add_sources(
     found: Dependencies, folder: str, extras: Sequence[str] = (), groups: Sequence[str] = ()
 ) -> None:
     """Add the requirements of the package in a folder, and the local packages that it leads to."""
-    pending = [folder]
-    for place in pending:
+    pending = [(folder, True)]
+    for place, is_used in pending:
         selected = (extras, groups) if place == folder else ((), ())
         _add_named(found, place, *selected)
-        for name, path in _paths(found, place):
+        for name, path, is_selected in _paths(found, place, *selected):
             other = None if is_flowctl(name) else found.inside(".", path, name)
-            if other and other not in pending and pyproject.add_path(found, other):
-                pending.append(other)
+            is_imported = is_used and is_selected
+            if not other or (other, True) in pending or (other, is_imported) in pending:
+                continue
+            if not is_imported:  # the tool still reads it, and decides
+                found.installed.add(other)
+                if not other.lower().endswith(ARCHIVES):
+                    pending.append((other, False))
+            elif pyproject.add_path(found, other):
+                pending.append((other, True))
 
 
 def _sources(found: Dependencies, folder: str) -> Iterator[tuple[str, str, Table]]:
@@ -69,15 +79,23 @@ def _sources(found: Dependencies, folder: str) -> Iterator[tuple[str, str, Table
             yield name, place, keys
 
 
-def _paths(found: Dependencies, folder: str) -> Iterator[tuple[str, str]]:
-    """Yield the names and paths of the local packages that one pyproject.toml names."""
+def _paths(
+    found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
+) -> Iterator[tuple[str, str, bool]]:
+    """Yield the names and paths of the local packages of one pyproject.toml, and whether their conditions hold."""
     for name, place, keys in _sources(found, folder):
         if path := keys.get("path") or keys.get("file"):
-            yield name, posixpath.join(place, path)
+            is_selected = (
+                pyproject.is_here(found, keys, extras)
+                and canonicalize_name(keys.get("extra", "")) in ("", *extras)
+                and canonicalize_name(keys.get("group", "")) in ("", *groups)
+            )
+            yield name, posixpath.join(place, path), is_selected
     for lines in pyproject.standard_lists(found.table(pyproject.file_in(folder))):
         for line in lines:
             if isinstance(line, str) and (path := local_path(line)):
-                yield name_in(line), posixpath.join(folder, path)
+                marker = "".join(_MARKER.findall(line))
+                yield name_in(line), posixpath.join(folder, path), found.applies(marker, extras)
 
 
 def _add_named(

@@ -336,3 +336,69 @@ def test_a_poetry_lock_is_outdated_if_it_lacks_a_package_or_an_extra() -> None:
         "files", "groups = []\nfiles"
     )
     assert "lacks web[fast]" in read({"pyproject.toml": POETRY, "poetry.lock": lock}).outdated
+
+
+def test_a_group_of_poetry_has_the_local_packages_of_those_that_it_includes() -> None:
+    project = """
+    [tool.poetry.group]
+    Base_Libs.dependencies.common = {path = "libs/common"}
+    middle.include-groups = ["base.libs"]
+    worker.include-groups = ["middle"]
+    """
+    lock = 'package = [{name = "common", version = "1", source = {type = "directory", url = "libs/common"}}]'
+    files = {"pyproject.toml": project, "poetry.lock": lock, **COMMON}
+    assert set(read(files, groups=("worker",)).imported) == {"common"}
+    assert not read(files).imported
+
+
+UV_STUB = """
+project = {name = "shop", dependencies = ["common"]}
+tool.uv.sources.common = [{path = "libs/common", marker = "sys_platform == 'SYSTEM'"}]
+"""
+UV_STUB_LOCK = """
+[[package]]
+name = "shop"
+source = {virtual = "."}
+dependencies = [
+    {name = "common", source = {directory = "libs/common"}, marker = "sys_platform == 'SYSTEM'"},
+    {name = "common", source = {registry = "index"}, marker = "sys_platform != 'SYSTEM'"},
+]
+[[package]]
+name = "common"
+source = {directory = "libs/common"}
+[[package]]
+name = "common"
+source = {registry = "index"}
+"""
+POETRY_STUB = """
+[tool.poetry.dependencies]
+common = [{path = "libs/common", platform = "SYSTEM"}, {version = "*", markers = "sys_platform != 'SYSTEM'"}]
+"""
+POETRY_STUB_LOCK = """
+[[package]]
+name = "common"
+version = "1"
+source = {type = "directory", url = "libs/common"}
+"""
+POETRY_MARKERS = """groups = ["main"]\nmarkers = "sys_platform == 'SYSTEM'"\n"""
+STANDARD_STUB = """
+project = {name = "shop", dependencies = ["common @ file:libs/common ; sys_platform == 'SYSTEM'"]}
+"""
+
+
+@pytest.mark.parametrize("system", ["linux", "darwin"])
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"pyproject.toml": UV_STUB},
+        {"pyproject.toml": UV_STUB, "uv.lock": UV_STUB_LOCK},
+        {"pyproject.toml": POETRY_STUB},
+        {"pyproject.toml": POETRY_STUB, "poetry.lock": POETRY_STUB_LOCK},
+        {"pyproject.toml": POETRY_STUB, "poetry.lock": POETRY_STUB_LOCK + POETRY_MARKERS},
+        {"pyproject.toml": STANDARD_STUB},
+    ],
+)
+def test_a_folder_for_another_platform_is_not_imported(files: dict[str, str], system: str) -> None:
+    found = read({name: text.replace("SYSTEM", system) for name, text in files.items()} | COMMON)
+    assert ("libs/common" in found.folders) == (system == "linux")
+    assert ("common" in found.imported) == (system == "linux")
