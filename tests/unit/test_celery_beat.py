@@ -53,7 +53,7 @@ def sockets(app: Celery) -> tuple[dict[str, Any], list[str]]:
 
     remarks = add_schedules(app, processors.__getitem__, add_entry)
     values = {name: {"sockets": own} for name, own in processors.items()}
-    found = with_entries(values, entries, (), (), pytest.fail)
+    found = with_entries(values, entries, (), {}, pytest.fail)
     return {f"{p}.{s}": keys for p in found for s, keys in found[p]["sockets"].items()}, remarks
 
 

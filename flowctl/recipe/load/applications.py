@@ -128,8 +128,8 @@ def _is_open(values: Values) -> bool:
 def _with_schedules(recipe: Values, application: Application) -> Mapping[str, Values]:
     """Return the processors of an application with the sockets of its entries of beat."""
     applied = application.applied(recipe.get("network", ""))
-    given = recipe.get("processors", {}).values()
-    declared = {name for values in given for name in values.get("sockets", {})}
+    given = recipe.get("processors", {})
+    declared = {name: values.get("sockets", {}) for name, values in given.items()}
     return with_entries(
         application.processors, application.entries, applied, declared, application.warn
     )

@@ -1,7 +1,7 @@
 """Gives each entry of Celery's `beat_schedule` a socket.
 
 The pause and the last run of a schedule belong to its socket, and in Celery to the name of the entry.
-So an entry keeps the socket that it has in the applied network; its payload has its name.
+So an entry keeps the socket that it has in the recipe or in the applied network; its payload has its name.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class BeatEntry(Struct, frozen=True):
 
 
 class _Applied(NamedTuple):
-    """A socket with a schedule in the applied network."""
+    """A socket with a schedule in the applied network, or in the recipe."""
 
     processor: str
     name: str
@@ -51,15 +51,16 @@ def with_entries(
     processors: Mapping[str, Mapping[str, Any]],
     entries: Sequence[BeatEntry],
     applied: Sequence[ProcessorSpec],
-    declared: Collection[str],
+    declared: Mapping[str, Sockets],
     warn: Callable[[str], None],
 ) -> dict[str, dict[str, Any]]:
     """Return the processors of an application with its entries; `declared` are the sockets in the recipe."""
     sockets = {name: dict(values["sockets"]) for name, values in processors.items()}
+    new = _place_declared(entries, declared, sockets, warn)
+    names = {name for own in declared.values() for name in own}
     former = [old for old in _schedules(applied) if not _is_scheduled(old, sockets)]
     taken = {(old.processor, old.name) for old in former}
-    new = list(entries)
-    for entry, old in _candidates(entries, former):
+    for entry, old in _candidates(new, former):
         if entry in new and old in former and _may_use(entry, old.name, sockets[entry.processor]):
             sockets[entry.processor][old.name] = entry.keys
             new.remove(entry)
@@ -67,7 +68,7 @@ def with_entries(
     for entry in new:
         used = {name for processor, name in taken if processor == entry.processor}
         own = sockets[entry.processor]
-        own[_new_name(entry, own, used, declared)] = entry.keys
+        own[_new_name(entry, own, used, names)] = entry.keys
     for old in _schedules(applied):
         if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
             warn(
@@ -75,6 +76,40 @@ def with_entries(
                 "if its entry has only moved, pause it again"
             )
     return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
+
+
+def _place_declared(
+    entries: Sequence[BeatEntry],
+    declared: Mapping[str, Sockets],
+    sockets: Mapping[str, Sockets],
+    warn: Callable[[str], None],
+) -> list[BeatEntry]:
+    """Give entries the sockets whose payload in the recipe names them, as in exports; return the others."""
+    left = list(entries)
+    free = [own for own in _declared_schedules(declared) if own.entry]
+    for entry, own in _candidates(entries, free):
+        if entry not in left or own not in free:
+            continue
+        is_other_queue = own.processor in sockets and own.processor != entry.processor
+        if is_other_queue or not _may_use(entry, own.name, sockets[entry.processor]):
+            warn(
+                f'the entry "{entry.name}" of beat_schedule runs twice, because it cannot use '
+                f"{own.processor}.{own.name}; remove that schedule from the recipe"
+            )
+        else:
+            sockets[entry.processor][own.name] = entry.keys
+            left.remove(entry)
+        free.remove(own)
+    return left
+
+
+def _declared_schedules(declared: Mapping[str, Sockets]) -> Iterator[_Applied]:
+    for processor, sockets in declared.items():
+        for name, keys in sockets.items():
+            payload = json.loads(keys.get("payload", "null"))
+            if isinstance(payload, dict):
+                schedule = Schedule(cron=keys.get("cron", ""), every=keys.get("every", 0))
+                yield _Applied(processor, name, keys.get("task", name), schedule, payload)
 
 
 def _schedules(processors: Sequence[ProcessorSpec]) -> Iterator[_Applied]:

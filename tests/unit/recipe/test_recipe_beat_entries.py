@@ -90,3 +90,23 @@ def test_a_pause_that_cannot_follow_its_entry_is_reported(change) -> None:
     assert sockets(found)["a"].endswith(".a")
     (warning,) = warnings
     assert warning.startswith("the paused schedule of celery.job is removed")
+
+
+def exported(found: BeatEntry, socket: str) -> str:
+    return f"processors: {json.dumps({found.processor: {'sockets': {socket: found.keys}}})}"
+
+
+@pytest.mark.parametrize("name", ["billing", "renamed-again"])
+@pytest.mark.parametrize("socket", ["invoices", "job"])
+def test_an_entry_has_the_socket_whose_payload_names_it(name: str, socket: str) -> None:
+    more = exported(entry("billing", x="b"), socket)
+    found = network([entry("first"), entry(name, x="b")], more=more)
+    assert sum(bool(own.schedule) for own in found.processors[0].sockets) == 2
+    assert sockets(found).keys() == {"first", "billing"}
+    assert sockets(found)["billing"] == f"celery.{socket}"
+
+
+def test_a_declared_entry_that_has_moved_to_another_queue_is_reported() -> None:
+    warnings: list[str] = []
+    network([entry("a", queue="mail")], None, exported(entry("a"), "old"), warnings.append)
+    assert 'the entry "a" of beat_schedule runs twice' in warnings[0]
