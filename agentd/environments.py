@@ -15,6 +15,7 @@ import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -129,17 +130,27 @@ def _fetch(
         entries = snapshots.entries(source.snapshot, read)
         return {path: entry.digest for path, entry in entries.items()}
 
+    def created_at() -> datetime:
+        return control.store.flows.network(network).created_at
+
+    new: list[Path] = []
+
+    def place(usual: str) -> Path:
+        paths = control.settings.paths
+        folder = checkout_owners.checkout_of(paths, network_id, usual, created_at, clock)
+        if not folder.exists():
+            new.append(folder)
+        return folder
+
     if not source.has_checkout:
         return fetch_code(source, cache=cache, log=log, clock=clock)
-    place = partial(checkout_owners.checkout_of, control.settings.paths, network_id)
-    earlier = written_copies.checkout_names(cache)
     try:
         code = fetch_code(
             source, cache=cache, log=log, clock=clock, allowed=allowed, read=read, place=place
         )
     finally:  # a repository with submodules has two checkouts
-        for name in written_copies.checkout_names(cache) - earlier:
-            written_copies.record_new(cache, name)
+        for folder in filter(Path.exists, new):
+            written_copies.record_new(cache, folder.name)
     written_copies.record_use(cache, code.checkout, network, uploaded if source.snapshot else None)
     return code
 

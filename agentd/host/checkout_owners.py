@@ -1,36 +1,72 @@
 """Gives each network its own checkout, so that no network finds the files that another one has written.
 
 The first network that uses some code owns the checkout with the usual name. A link records that, in the data of
-the cluster: private instances share the cache, and their networks have a new ID in each run.
+the cluster. Private instances share the cache, so their checkouts have other names.
 """
 
 from __future__ import annotations
 
 import hashlib
+import shutil
+from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime
+from functools import partial
 from pathlib import Path
 
+from agentd.provisioning.builds import build_once
+from flowctl.clock import Clock
 from flowctl.config.paths import Paths
 
 _FOLDER = "checkout-owners"
+_SHARED = "shared"
+"""Begins the link of a checkout that existed without one: release 0.5.0 has given it to all networks."""
 _DIGITS = 40
 """The length of the digest with which the name of a checkout begins."""
 
 
-def checkout_of(paths: Paths, network_id: str, usual: str) -> Path:
-    """Return the folder for a network's checkout of the code whose checkout has the name `usual`."""
+def checkout_of(
+    paths: Paths, network_id: str, usual: str, created_at: Callable[[], datetime], clock: Clock
+) -> Path:
+    """Return the folder for a network's checkout of the code whose checkout has the name `usual`.
+
+    A network that may have shared that checkout with its owner gets a copy, with the files that tasks wrote.
+    """
     room = paths.cache / "checkouts"
-    digest = hashlib.sha256(f"{usual} {network_id}".encode()).hexdigest()
-    separate = room / (digest[:_DIGITS] + usual[_DIGITS:])
+    if paths.private_mark.exists():
+        usual = _variant(usual, paths.private_mark.read_text())
+    first, separate = room / usual, room / _variant(usual, network_id)
     if not network_id:
-        return room / usual
+        return first
     if separate.exists():
         return separate
     link = paths.data / _FOLDER / usual
     link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    was_shared = first.exists() and not paths.private_mark.exists()
     with suppress(FileExistsError):
-        link.symlink_to(network_id)
-    return room / usual if link.readlink().name == network_id else separate
+        link.symlink_to(Path(_SHARED, network_id) if was_shared else network_id)
+    owner = link.readlink()
+    if owner.name == network_id:
+        return first
+    may_have_files = owner.parent.name == _SHARED and first.exists()
+    if may_have_files and created_at().timestamp() < link.lstat().st_mtime:
+        build_once(separate, partial(_copy, first), clock=clock)
+    return separate
+
+
+def _variant(name: str, user: str) -> str:
+    digest = hashlib.sha256(f"{name} {user}".encode()).hexdigest()
+    return digest[:_DIGITS] + name[_DIGITS:]
+
+
+def _copy(source: Path, target: Path) -> None:
+    shutil.copytree(source, target, symlinks=True, copy_function=_copy_file, dirs_exist_ok=True)
+
+
+def _copy_file(source: str, target: str) -> None:
+    with suppress(FileNotFoundError):  # a task of the owner has just removed it
+        if Path(source).is_file():  # no socket or pipe
+            shutil.copy2(source, target)
 
 
 def forget_removed(paths: Paths, before: float) -> None:

@@ -32,6 +32,11 @@ class Paths:
         """The file with passwords that replace those in URLs; see `flowctl.config.passwords`."""
         return self.data / "passwords.json"
 
+    @property
+    def private_mark(self) -> Path:
+        """The file that only private instances have; those with the same text in it share checkouts."""
+        return self.data / "private-instance"
+
     def make(self) -> None:
         """Create the folders, accessible only to this user.
 

@@ -79,6 +79,7 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         settings = run_recipe.private_settings(home, os.environ)
         settings.paths.make()
         stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
+        run_recipe.mark_private(settings, f"dev {network}")
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
         applied = recipes.find_applied(control, network)

@@ -114,7 +114,15 @@ def private_home(
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 stack.callback(os.close, os.dup(lock.fileno()))
         _remove_leftovers(folder.parent)
-        yield private_settings(folder, os.environ if environ is None else environ)
+        settings = private_settings(folder, os.environ if environ is None else environ)
+        mark_private(settings, "temporary")  # one name, so that runs do not fill the cache
+        yield settings
+
+
+def mark_private(settings: Settings, name: str) -> None:
+    """Keep an instance from the checkouts of the cluster whose cache it shares."""
+    settings.paths.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+    settings.paths.private_mark.write_text(name)
 
 
 def _remove_leftovers(parent: Path) -> None:

@@ -13,8 +13,9 @@ from agentd.environments import prune
 from agentd.host import watched_files, written_copies
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.planning import written_copies as findings
-from flowctl.services.control import Control
+from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
+from flowctl.services.local import run_recipe
 from flowctl.services.networks import renaming
 from tests.projects import write
 from tests.unit.agentd.test_environments import Later
@@ -98,6 +99,37 @@ def test_networks_with_the_same_code_have_their_own_copies(control: Control, pro
     removed = prune(set(), settings=control.settings, clock=MUCH_LATER)
     assert set(removed) == {first.name, second.name}
     assert not any((control.settings.paths.data / "checkout-owners").iterdir())
+
+
+def test_networks_that_shared_a_copy_in_an_earlier_release_keep_its_files(
+    control: Control, project: Path
+) -> None:
+    me, paths = control.for_user("cli"), control.settings.paths
+    copies.copy_network(me, "n", "staging")
+    first = write(checkout(control), {"invoice": "7"})
+    shutil.rmtree(paths.cache / "manifests")
+    shutil.rmtree(paths.data / "checkout-owners")
+    assert checkout(control) == first
+    second = Path(built(control, "staging").paths[0])
+    assert second != first
+    assert (second / "invoice").read_text() == "7"
+    assert written(control) == ["invoice", "invoice"]
+
+    copies.copy_network(me, "n", "later")
+    assert not Path(built(control, "later").paths[0], "invoice").exists()
+
+
+def test_private_instances_use_no_copy_of_the_cluster(control: Control, project: Path) -> None:
+    folders = set()
+    for _ in range(2):
+        with run_recipe.private_home(control.settings.environment()) as settings:
+            run_recipe.create_state(settings)
+            with open_control(settings, name="test") as private:
+                apply(private, project)
+                folders.add(checkout(private))
+    (folder,) = folders
+    assert folder.parent == checkout(control).parent
+    assert folder != checkout(control)
 
 
 def test_the_lasting_folder_belongs_to_its_network(control: Control, project: Path) -> None:
