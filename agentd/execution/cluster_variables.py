@@ -35,13 +35,20 @@ def of_agent(settings: Settings) -> dict[str, str]:
     return files | {"FLOWCTL_CONTEXT": DEFAULT} | _addresses(settings)
 
 
+def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
+    """Return those of the agent for an application in place; a private instance keeps all applications private."""
+    is_in_place = spec.source.kind is SourceKind.PATH
+    if spec.source.application and (is_in_place or settings.paths.private_mark.exists()):
+        return of_agent(settings)
+    return {}
+
+
 def for_processor(
     spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
     """Return those that a processor gets; none if its `declared` variables select a cluster."""
-    is_in_place = spec.source.application and spec.source.kind is SourceKind.PATH
     is_isolated = spec.container.image or spec.run_as
-    if is_in_place and not is_isolated and _SELECTING.isdisjoint(declared):
+    if not is_isolated and _SELECTING.isdisjoint(declared):
         return dict(offered)
     return {}
 

@@ -20,6 +20,7 @@ from typing import Any
 from msgspec import structs
 
 from agentd.environments import build
+from agentd.execution import cluster_variables
 from agentd.execution.frames import Frame, Kind
 from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
@@ -365,10 +366,13 @@ def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
     """Return the context of code that runs in this process."""
     setup = setup_of(assignment, identity)
     files = {FILES_VARIABLE: identity.files} if identity.files else {}
+    declared = executor_variables(assignment, identity.secret_keys).values
+    spec = assignment.processor.spec
+    cluster = cluster_variables.for_processor(spec, identity.cluster_variables, declared)
     return ProcessorContext(
         sources=identity.paths,
         packages=packages_of(identity.python, [own_interpreter().path, sys.executable]),
-        environment=files | executor_variables(assignment, identity.secret_keys).values,
+        environment=files | declared | cluster,
         folder=setup["cwd"] or str(scratch_of(identity)),
         program=setup["module"] or "processor",
     )
@@ -392,6 +396,7 @@ def _identity(control: Control, assignment: Assignment, environment: BuiltEnviro
         files=environment.files,
         secret_keys=str(control.settings.secret_keys),
         cache=str(control.settings.paths.cache),
+        cluster_variables=cluster_variables.offered_to(processor.spec, control.settings),
     )
 
 

@@ -48,7 +48,6 @@ from agentd.worker.call.status_file import read_status
 from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
-from flowctl.model.networks.flow import SourceKind
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.process import wakeup
 from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
@@ -228,9 +227,8 @@ class WorkerProcesses:
     def _write_assignment(self, command: StartWorker, token: str) -> Path:
         path, status = self._path(command.name, "json"), self._path(command.name, "status")
         status.unlink(missing_ok=True)
-        source = command.assignment.processor.spec.source
-        is_project = bool(source.snapshot)
-        is_in_place = source.kind is SourceKind.PATH
+        spec = command.assignment.processor.spec
+        is_project = bool(spec.source.snapshot)
         assignment = WorkerIdentity(
             worker=command.name,
             deployment=command.key.deployment,
@@ -251,7 +249,7 @@ class WorkerProcesses:
             allowed_sources=self._settings.allowed_sources,
             allowed_users=self._settings.allowed_users,
             cache=str(self._settings.paths.cache),
-            cluster_variables=cluster_variables.of_agent(self._settings) if is_in_place else {},
+            cluster_variables=cluster_variables.offered_to(spec, self._settings),
             wakeup_pipe=str(self._path(command.name, "bell")),
             watches_queues=True,
         )

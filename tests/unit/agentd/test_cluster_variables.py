@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from agentd.execution.cluster_variables import for_processor, of_agent
+from agentd.execution.cluster_variables import for_processor, of_agent, offered_to
 from flowctl.config.settings import load
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
+from flowctl.services.local.run_recipe import private_home
 
 SERVERS = {"state": "postgresql://me:hunter22@db/shop", "broker": "amqp://me:hunter22@mq/shop"}
 
@@ -34,12 +35,21 @@ def test_servers_that_only_variables_name_are_not_replaced_by_the_default(tmp_pa
     assert program.state == "postgresql://me:***@db/shop"
 
 
-def test_only_an_application_in_place_gets_them_unless_it_has_its_own() -> None:
+def test_an_application_gets_them_unless_it_has_its_own() -> None:
     offered = {"FLOWCTL_DATA": "/data"}
     source = Source(kind=SourceKind.PATH, path="/shop", celery="shop")
     spec = ProcessorSpec(name="p", source=source)
     assert for_processor(spec, offered, ["FLOWCTL_FILES"]) == offered
     assert for_processor(spec, offered, ["FLOWCTL_HOME"]) == {}
     assert for_processor(replace(spec, run_as="nobody"), offered, []) == {}
+
+
+def test_an_upload_gets_them_only_in_a_private_instance(tmp_path: Path) -> None:
+    environ = {"FLOWCTL_HOME": str(tmp_path)}
+    source = Source(kind=SourceKind.PATH, path="/shop", celery="shop")
+    spec = ProcessorSpec(name="p", source=source)
     upload = replace(spec, source=replace(source, kind=SourceKind.PROJECT))
-    assert for_processor(upload, offered, []) == {}
+    assert offered_to(spec, load(environ)) == of_agent(load(environ))
+    assert offered_to(upload, load(environ)) == {}
+    with private_home(environ) as settings:
+        assert load(offered_to(upload, settings)).state == settings.state
