@@ -42,6 +42,16 @@ processors:
       add: {{limit: {{by: x, concurrency: 5}}}}
   threads: {{concurrency: 2, calls_per_executor: 2}}
 """
+PARENT = """
+import subprocess, sys
+from celery import Celery
+app = Celery("parent")
+app.conf.broker_transport = "flowctl.celery:Transport"
+@app.task(name="job")
+def job(): pass
+@app.task(name="start")
+def start(): subprocess.run([sys.executable, "-c", "import parent; parent.job.delay()"], check=True)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -466,3 +476,14 @@ def test_no_task_is_lost_with_its_worker(tasks: Any, tmp_path: Path) -> None:
     os.kill(int(lines(tmp_path / "held")[0]), signal.SIGKILL)
     release(tmp_path / "held")
     assert result.get(TIMEOUT) == "released"
+
+
+def test_a_child_program_of_a_local_run_sends_to_no_cluster(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (tmp_path / "parent.py").write_text(PARENT)
+    recipe = tmp_path / "flow.yaml"
+    recipe.write_text("network: parent\nsource: {path: ., celery: parent}\n")
+    done = cluster.invoke("run", str(recipe), "--local", "-i", "celery.start={}")
+    assert done.returncode == 0, done.stderr
+    assert "programs that tasks started have sent calls to parent.celery.job" in done.stderr

@@ -34,6 +34,7 @@ from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
 from flowctl.services.networks import recipes, sockets
+from flowctl.services.queues import backlog
 from flowctl.system.polling import poll
 
 _STDERR = 2
@@ -158,9 +159,22 @@ def serve_in_process(
             raise KeyboardInterrupt
         if status:
             raise FlowError(_early_end(status), remedy="without --local only that call would fail")
+        _warn_of_outside_sends(control)
         return read(file.read_bytes(), Ending)
     finally:
         file.unlink()
+
+
+def _warn_of_outside_sends(control: Control) -> None:
+    """Report the calls in the broker of a private instance: a local run has its queues in memory."""
+    if not control.settings.paths.private_mark.exists():
+        return
+    depths = backlog.due_depths(control, control.broker.queues())
+    if queues := [queue for queue, depth in depths.items() if depth.ready]:
+        sys.stderr.write(
+            f"warning: programs that tasks started have sent calls to {', '.join(queues)}; "
+            "they run only without --local\n"
+        )
 
 
 def _early_end(status: int) -> str:

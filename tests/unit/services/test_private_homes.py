@@ -33,7 +33,7 @@ def test_a_new_home_removes_only_those_of_killed_processes(
             subprocess.run([sys.executable, "-c", KILLED], check=False).returncode
             == -signal.SIGKILL
         )
-        (kept,) = (data.parent for data in folder.glob("*/data"))
+        (kept,) = (logs.parent for logs in folder.glob("*/logs"))
         (killed,) = {*folder.iterdir()} - {used, kept}
         with private_home():
             assert (used.exists(), kept.exists(), killed.exists()) == (True, True, False)
