@@ -21,6 +21,7 @@ import pytest
 from celery import Celery, exceptions, group
 from kombu.exceptions import ChannelError, OperationalError
 
+from flowctl import LocalFlow
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
 from flowctl.model.calls.calls import Call
@@ -40,6 +41,16 @@ processors:
     sockets:
       add: {{limit: {{by: x, concurrency: 5}}}}
   threads: {{concurrency: 2, calls_per_executor: 2}}
+"""
+PARENT = """
+import subprocess, sys
+from celery import Celery
+app = Celery("parent")
+app.conf.broker_transport = "flowctl.celery:Transport"
+@app.task(name="job")
+def job(): pass
+@app.task(name="start")
+def start(): subprocess.run([sys.executable, "-c", "import parent; parent.job.delay()"], check=True)
 """
 
 
@@ -308,6 +319,21 @@ def test_a_send_to_an_unknown_queue_raises_and_keeps_the_others(tasks: Any, tmp_
 
 
 @pytest.mark.quick
+def test_a_chord_whose_body_has_an_unknown_queue_fails_a_call(cluster: Cluster, tasks: Any) -> None:
+    celery.chord([tasks.add.s(1), tasks.add.s(2)], tasks.add.s([]).set(queue="late")).delay()
+    until(lambda: "late" in cluster.flowctl("errors", "-o", "json"), "it can be retried")
+
+
+@pytest.mark.quick
+def test_a_local_flow_keeps_celery_from_the_cluster(tasks: Any) -> None:
+    with LocalFlow():
+        for signature in (tasks.add.s(1), group(tasks.add.s(1), tasks.add.s(2))):
+            with pytest.raises(Refused, match="Celery would reach a real cluster"):
+                signature.delay()
+    assert tasks.add.delay(1).get(TIMEOUT) == 1
+
+
+@pytest.mark.quick
 def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_path: Path) -> None:
     result = tasks.hold.delay(str(tmp_path / "held"), str(tmp_path / "child"))
     assert tasks.wait_for_child.delay().get(TIMEOUT) == 3
@@ -450,3 +476,14 @@ def test_no_task_is_lost_with_its_worker(tasks: Any, tmp_path: Path) -> None:
     os.kill(int(lines(tmp_path / "held")[0]), signal.SIGKILL)
     release(tmp_path / "held")
     assert result.get(TIMEOUT) == "released"
+
+
+def test_a_child_program_of_a_local_run_sends_to_no_cluster(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    (tmp_path / "parent.py").write_text(PARENT)
+    recipe = tmp_path / "flow.yaml"
+    recipe.write_text("network: parent\nsource: {path: ., celery: parent}\n")
+    done = cluster.invoke("run", str(recipe), "--local", "-i", "celery.start={}")
+    assert done.returncode == 0, done.stderr
+    assert "programs that tasks started have sent calls to parent.celery.job" in done.stderr
