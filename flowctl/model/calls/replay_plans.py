@@ -60,6 +60,11 @@ class ReplayPlan:
     warnings: list[str] = field(default_factory=list)
 
 
+def retry_id(call_id: str) -> CallId:
+    """Return the ID of the call that retries a failure without a dead letter."""
+    return CallId(descendant_id(call_id, "retry", call_id))
+
+
 def repeat_id(call_id: str) -> CallId:
     """Return the ID of the call that repeats this one by a plan; however often it is sent, it runs once."""
     return CallId(descendant_id(call_id, "repeat", call_id))

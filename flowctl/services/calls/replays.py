@@ -31,7 +31,7 @@ from flowctl.model.calls.messages import (
     Payload,
     SendOptions,
 )
-from flowctl.model.calls.replay_plans import repeat_id
+from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -256,12 +256,15 @@ def retry(
         NotFound: the socket of one was removed.
         Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
             recorded, or it is awaited and its dead letter is gone (those before it are retried);
-            or a named one only reports a failure,
+            or a named one was retried already, or only reports a failure
             and has no failed step or is `edited`.
         TimedOut: the dead letter of one has not reached its queue.
     """
     if named:
         reported_failures.refuse_reports(control, calls, is_edited=edited is not None)
+        for old, new in control.store.traffic.retries.find_retries(calls).items():
+            remedy = f"retry that call if it has failed, or start a new run: flowctl replay {old}"
+            raise Refused(f"call {old} was already retried as {min(new)}", remedy=remedy)
     calls, _ = reported_failures.by_cause(control, calls)
     present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
@@ -307,6 +310,8 @@ def _retry(
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
+        if not once:  # another command may have taken them since they were selected
+            rest = control.store.traffic.retries.find_pending(rest)
         refuse_stranded(control.store.traffic.retries.find_awaited(rest))
         around = collectors_around(control, socket) if rest else ()
         broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
@@ -323,6 +328,8 @@ def _retry(
                 message = _in_canvas(control, call, message, pointer)
             elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
                 message = _as_same_call(control, call, message)
+            if message.id != call.id and not once:  # simultaneous retries run once
+                message = structs.replace(message, id=retry_id(call.id), keyed=True)
             _send(control, socket, as_late(message, around))
             if message.id != call.id:
                 note(control, "sent again", [(call, AS_NEW_CALL + message.id)])

@@ -293,7 +293,7 @@ def _send(
     control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
     _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
-    replays.note(control, "replayed", [(call, f"as {new}") for call, new in sent])
+    replays.note(control, "replayed", [(call, AS_NEW_CALL + new) for call, new in sent])
     return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]
 
 

@@ -77,6 +77,18 @@ class RetriedCalls(Repository):
         return found
 
     @reading
+    def find_pending(self, calls: Sequence[Call]) -> list[Call]:
+        """Return those of these failed calls that were not retried or reopened since they were read."""
+        ends = {call.id: call.finished_at for call in calls}
+        taken = set(self.find_retries(calls))
+        fields = [CallRow.id, CallRow.status, CallRow.finished_at]
+        for some in chunks(list(ends)):
+            for id_, status, end in select(self.database, fields, CallRow.id.in_(some)):
+                if status is not CallStatus.FAILED or end != ends[id_]:
+                    taken.add(id_)
+        return [call for call in calls if call.id not in taken]
+
+    @reading
     def find_sent_again(self, sent_at: Mapping[CallId, datetime | None]) -> set[str]:
         """Return the calls whose records belong to a later send with the same key than the one at these times.
 

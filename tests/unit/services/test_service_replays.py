@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.errors import TimedOut
+from flowctl.errors import Refused, TimedOut
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import keep
@@ -226,3 +226,21 @@ def test_the_removal_of_a_failed_retry_does_not_revive_its_failure(control):
     control.store.traffic.recorder.commit([retry])
     assert removed_failures.remove(control, replays.failures(control, Choice())) == 1
     assert ids(control, Choice()) == []
+
+
+def test_a_failure_is_retried_once_by_commands_that_have_selected_it_together(control):
+    control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
+    selected = replays.failures(control, Choice())
+    assert len(replays.retry(control, selected, Payload(body=b"1"))) == 1
+    assert replays.retry(control, selected, Payload(body=b"1")) == []
+    with pytest.raises(Refused, match="already retried"):
+        replays.retry(control, selected, Payload(body=b"1"), named=True)
+    (sent,) = queues.peek(control, "shop.store.save")
+    assert sent.keyed
+
+
+def test_a_failure_that_another_command_has_reopened_is_not_sent_as_a_new_call(control):
+    control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
+    selected = replays.failures(control, Choice())
+    control.store.traffic.retries.reopen(["a1"])
+    assert replays.retry(control, selected, Payload(body=b"1")) == []
