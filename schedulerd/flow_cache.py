@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 
 from msgspec import Struct
 
@@ -32,6 +33,8 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     """The priorities that have a separate queue, by queue."""
     expiring: tuple[str, ...] = ()
     """The queues to which messages with `expires` were sent."""
+    paused: dict[str, str] = {}
+    """The queues that lead to paused sockets, each with the name of the socket."""
 
 
 class FlowCache:
@@ -78,4 +81,12 @@ class FlowCache:
             queues=tuple(specs_of(sockets, plugs)),
             priorities=self._store.queue_traits.priorities(),
             expiring=tuple(self._store.queue_traits.expiring()),
+            paused=_paused_queues(sockets, plugs),
         )
+
+
+def _paused_queues(sockets: Sequence[Socket], plugs: Sequence[Plug]) -> dict[str, str]:
+    paused = [socket for socket in sockets if socket.paused]
+    places = {(socket.network, socket.name) for socket in paused}
+    inbound = (plug for plug in with_queue(plugs) if (plug.network, plug.spec.target) in places)
+    return {own.queue: own.name for own in paused} | {own.queue: own.spec.target for own in inbound}

@@ -33,7 +33,8 @@ def fingerprint(assignment: Assignment) -> str:
     sockets = sorted((socket.queue, *socket.spec.functions()) for socket in assignment.sockets)
     plugs = sorted({plug.queue for plug in (*assignment.inbound, *assignment.outbound)})
     parts = processor.id, processor.generation, processor.restarts, sockets, plugs
-    return msgspec.json.encode(parts).decode()
+    # Also with a pause: after its end, no message would start a worker for the held calls.
+    return msgspec.json.encode((*parts, *processor.paused_sockets)).decode()
 
 
 def end_idle(state: DeploymentState) -> None:
@@ -111,10 +112,11 @@ def _queues(assignment: Assignment) -> frozenset[str]:
     """Return the queues whose messages need a worker now."""
     if assignment.processor.closed or assignment.deployment.requested_status is not Desired.RUNNING:
         return frozenset()
-    names = {socket.name for socket in assignment.sockets}
-    plugs = {plug.queue for plug in assignment.inbound if plug.spec.target in names}
-    parts = {priority_queue(q, own) for q, found in assignment.priorities.items() for own in found}
-    return frozenset({socket.queue for socket in assignment.sockets} | plugs | parts)
+    names = {socket.name for socket in assignment.served_sockets}
+    whole = {socket.queue for socket in assignment.served_sockets}
+    whole |= {plug.queue for plug in assignment.inbound if plug.spec.target in names}
+    parts = {priority_queue(q, own) for q in whole for own in assignment.priorities.get(q, ())}
+    return frozenset(whole | parts)
 
 
 def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:

@@ -24,7 +24,7 @@ from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
-from flowctl.model.networks.flow import Task
+from flowctl.model.networks.flow import Plug, Task
 from flowctl.process.workers import agent_heartbeat
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -202,8 +202,9 @@ class AssignmentWatcher:
             now += DECLARE_AFTER - _REREAD_INTERVAL
         if assignment != self._last or self._revision < 0:
             self._assign(assignment)
-        if assignment and (self._last is None or assignment.outbound != self._last.outbound):
-            self._control.store.worker_reports.report_plugs(self._confirmation, assignment.outbound)
+        if assignment and (self._last is None or _reported(assignment) != _reported(self._last)):
+            reports = self._control.store.worker_reports
+            reports.report_plugs(self._confirmation, *_reported(assignment))
         self._last, self._revision, self._listed = assignment, revision, now
 
     def _provide(self, assignment: Assignment) -> bool:
@@ -265,6 +266,11 @@ class AssignmentWatcher:
         else:  # found before the first assignment, they belong to a dead worker of the same name
             owners.release_all(worker)
         self._renewed = now
+
+
+def _reported(assignment: Assignment) -> tuple[tuple[Plug, ...], tuple[str, ...]]:
+    """Return what a worker reports as read: its outbound plugs and its paused sockets."""
+    return assignment.outbound, assignment.processor.paused_sockets
 
 
 def needed_queues(assignment: Assignment) -> list[QueueSpec]:

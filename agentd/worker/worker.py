@@ -46,6 +46,7 @@ from agentd.worker.intake.partition_demand import (
 )
 from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
+from agentd.worker.pauses import withdraw_paused
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
@@ -236,6 +237,8 @@ class Worker:
         self._stable.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
         self._consume()
+        if paused := withdraw_paused(self._admission, self._executors):
+            self._return(paused)
 
     def _set_intake(self, queues: frozenset[str]) -> None:
         self._partitions.queues = queues
@@ -558,7 +561,7 @@ class Worker:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
         waiting = self._admission.withdraw(keeps_canary=keeps_batches)
-        if items := batched + waiting + self._admission.reading.withdraw():
+        if items := batched + waiting + self._admission.withdraw_arriving():
             self._return(items)
 
     def _return(self, items: Sequence[ActiveCall]) -> None:

@@ -68,8 +68,8 @@ COMMANDS = {
     **_section(
         "Change",
         ("scale", "lifecycle:scale_app", "Set the concurrency of processors."),
-        ("pause", "lifecycle:pause_app", "Pause processors; their workers keep running."),
-        ("resume", "lifecycle:resume_app", "Resume paused processors."),
+        ("pause", "lifecycle:pause_app", "Pause processors or single tasks."),
+        ("resume", "lifecycle:resume_app", "Resume paused processors or tasks."),
         ("start", "lifecycle:start_app", "Start processors."),
         ("stop", "lifecycle:stop_app", "Stop processors; their queues keep incoming messages."),
         ("restart", "lifecycle:restart_app", "Restart the workers of processors."),

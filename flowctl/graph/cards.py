@@ -106,6 +106,7 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     yield from _count("✗", numbers.dead_letters, Role.BAD, letters, "dead")
     if not numbers.dead_letters:
         yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
+    yield from _count("‖", numbers.paused_sockets, Role.WARN, "paused")
     if numbers.sides:
         yield _canary(numbers.sides)
     if numbers.limiting and state(numbers).sign in "●▲" and not numbers.is_rate_limited:

@@ -208,9 +208,10 @@ class ScheduleRow(Struct, frozen=True):
     next: datetime | None
     """None if the schedule has ended, or the processor is requested to stop."""
     served: bool = True
-    """Whether its processor is requested to run."""
+    """Whether its socket and its processor are requested to run."""
     is_overdue: bool = False
     """Whether its last due time has passed, and no scheduler has processed it."""
+    is_socket_paused: bool = False
 
     @property
     def status(self) -> str:
@@ -242,6 +243,8 @@ class ScheduleRow(Struct, frozen=True):
             return f"{self.name}: next call at {clock_time(self.next, 'seconds')}"
         if self.schedule.paused:
             return f"the schedule of {self.name} is paused; flowctl schedule resume {self.name}"
+        if self.is_socket_paused:
+            return f"{self.name} is not called while it is paused; flowctl resume {self.name}"
         if not self.served:
             processor = self.name.partition(".")[0]
             return f"{self.name} is not called: processor {processor} is not running"

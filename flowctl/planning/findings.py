@@ -28,6 +28,8 @@ WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
 NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 """Why no worker consumes a queue, if its processor has no obstacle."""
+PAUSED = "is paused on request"
+"""What follows the name of a paused socket or processor."""
 BRIEF_JOIN = timedelta(seconds=5)
 """Time for which a value may wait in a join without being shown, or reported if its run has failed."""
 LONG_JOIN = timedelta(minutes=5)
@@ -185,6 +187,16 @@ def closed_gate(processor: Processor) -> Finding | None:
         return None
     name = processor.name
     return about(processor, f"gate {name} is closed", f"flowctl gate open {name}")
+
+
+def paused_sockets(processor: Processor) -> list[Finding]:
+    """Return a finding for each socket of a processor that is paused."""
+    return [paused_socket(processor, name) for name in processor.paused_sockets]
+
+
+def paused_socket(processor: Processor, socket: str) -> Finding:
+    """Return the finding about a paused socket."""
+    return about(processor, f"{socket} {PAUSED}", f"flowctl resume {processor.network}/{socket}")
 
 
 def undesired_state(processor: Processor) -> Finding | None:

@@ -65,7 +65,8 @@ def _processor(control: Control, name: str) -> Sheet:
     )
     newer = next((item.newest for item in library.find_outdated(control, [found])), 0)
     sheet = flow_views.processor_sheet(found, own, tables, now, newer)
-    return with_findings(sheet, findings.of_processor(health.live(control, found)))
+    obstacles = findings.of_processor(health.live(control, found))
+    return with_findings(sheet, [*obstacles, *findings.paused_sockets(found)])
 
 
 def _sockets(control: Control, which: Selection) -> Table:
@@ -86,13 +87,18 @@ def _socket(control: Control, name: str) -> Sheet:
         sockets.as_shown(control, found), all_plugs, now, waiting, moving
     )
     sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [found])))
-    if found.spec.webhook is None:
+    if found.spec.webhook is None and not found.paused:
         return sheet
+    from flowctl.planning.findings import paused_socket
     from flowctl.render.cluster.health import with_findings
     from flowctl.services.monitoring.checks import refused_deliveries
 
     refused = refused_deliveries(control, found.network)
-    return with_findings(sheet, [finding for finding in refused if finding.name == found.name])
+    own = [finding for finding in refused if finding.name == found.name]
+    if found.paused:
+        processor = processors.find(control, f"{found.network}/{found.processor}")
+        own.insert(0, paused_socket(processor, found.name))
+    return with_findings(sheet, own)
 
 
 def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:

@@ -210,7 +210,13 @@ def entry_of(
 
 _SHARED = frozenset({"user", "token", "secret-key", "agent", "alerts", "library"})
 """Kinds of objects that belong to no network: entries about them are hidden from users who are limited to one."""
-_KINDS = {"requested": "processor", "gate": "processor", "serving": "agent", "code": "task"}
+_KINDS = {
+    "requested": "processor",
+    "gate": "processor",
+    "pause": "socket",
+    "serving": "agent",
+    "code": "task",
+}
 
 
 def history(

@@ -19,6 +19,7 @@ from flowctl.text.formatting import with_article
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CancelledCall
+    from flowctl.model.networks.flow import Socket
     from flowctl.services.editing.copies import Copied
     from flowctl.services.networks.network_requests import Requested
     from flowctl.services.networks.recipes import Plan
@@ -71,6 +72,16 @@ def find(verb: str, kind: str) -> Operation:
 
 def _processor(desired: Desired) -> Run:
     return lambda control, name, _: processors.request(control, name, desired)
+
+
+def _socket(desired: Desired) -> Run:
+    def run(control: Control, address: str, _argument: str) -> Socket:
+        from flowctl.services.cluster import socket_pauses
+        from flowctl.services.networks import sockets
+
+        return socket_pauses.request(control, sockets.find(control, address), desired)
+
+    return run
 
 
 def _network(verb: str) -> Run:
@@ -173,6 +184,8 @@ OPERATIONS = (
     Operation(("stop",), _PROCESSOR, _processor(Desired.STOPPED), Danger.MODERATE),
     Operation(("rename",), _PROCESSOR, _rename, Danger.MODERATE, "rename processor"),
     Operation(("copy",), _PROCESSOR, _copy("processor"), command="copy processor"),
+    Operation(("pause",), frozenset({"socket"}), _socket(Desired.PAUSED)),
+    Operation(("resume",), frozenset({"socket"}), _socket(Desired.RUNNING)),
     Operation(("pause",), _NETWORK, _network("pause"), command="pause network"),
     Operation(("resume",), _NETWORK, _network("resume"), command="resume network"),
     Operation(("start",), _NETWORK, _network("start"), command="start network"),

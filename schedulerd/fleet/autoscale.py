@@ -52,7 +52,7 @@ class Autoscaler:
             return 0
         queues: dict[Key, list[str]] = {_key(processor): [] for processor, _ in scaled}
         for name, key in model.consumers.items():
-            if key in queues:
+            if key in queues and name not in model.paused:
                 queues[key].append(name)
         workers = self._control.store.fleet.workers()
         active, quiet = awake(workers), self._quiet.names

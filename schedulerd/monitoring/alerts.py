@@ -207,7 +207,7 @@ class AlertMonitor:
             socket
             for socket in model.sockets
             if socket.spec.schedule
-            and not socket.spec.schedule.paused
+            and not (socket.spec.schedule.paused or socket.paused)
             and (socket.network, socket.processor) in firing
         ]
         fires = self._control.store.scheduling.last_fires() if due else {}
@@ -264,7 +264,7 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
         if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:
-            cause = blocked_messages.obstacle(processors[owner])
+            cause = blocked_messages.obstacle(processors[owner], seen.model.paused.get(queue, ""))
             found |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
         else:
             letters = findings.dead_letters(queue, owner[1], depth.total)

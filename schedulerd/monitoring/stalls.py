@@ -137,6 +137,7 @@ class StallMeter:
             socket
             for socket in seen.model.sockets
             if (socket.network, socket.processor) == key and socket.spec.has_partitions
+            if not socket.paused
         ]
         held: Counter[str] = Counter()
         for wait in waits.of_sockets(self._control, sockets, (), groups=0):
@@ -222,9 +223,9 @@ def _reporting_workers(seen: Snapshot) -> defaultdict[Key, list[Worker]]:
 
 
 def _depths(seen: Snapshot) -> defaultdict[Key, list[Depth]]:
-    """Return the depths of the queues of each processor that are not empty."""
+    """Return the depths of the queues of each processor that are neither empty nor paused."""
     found: defaultdict[Key, list[Depth]] = defaultdict(list)
     for queue, depth in seen.depths.items():
-        if depth.total and queue in seen.model.consumers:
+        if depth.total and queue in seen.model.consumers and queue not in seen.model.paused:
             found[seen.model.consumers[queue]].append(depth)
     return found

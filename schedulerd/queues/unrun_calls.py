@@ -142,13 +142,15 @@ class UnrunCalls:
             self._joins[index] = monotonic() + min(left, scaled(JOINS_INTERVAL)), socket
 
     def _unserved(self, model: CachedFlows, names: Collection[str]) -> list[str]:
-        """Return those of these queues whose processor receives no messages now."""
+        """Return those of these queues that are paused, or whose processor receives no messages now."""
         serving = {
             (processor.network, processor.name)
             for processor in (self._control.store.flows.processors() if names else ())
             if processor.status is ProcessorStatus.RUNNING and not processor.closed
         }
-        return [name for name in names if model.consumers[name] not in serving]
+        return [
+            name for name in names if name in model.paused or model.consumers[name] not in serving
+        ]
 
     def _expire(self, model: CachedFlows) -> None:
         """End the first messages with `expires` in queues from which no worker takes them."""

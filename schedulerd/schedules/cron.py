@@ -196,7 +196,7 @@ class Cron:
                 continue
             known[name] = watched
             owner = processors.get((socket.network, socket.processor))
-            if owner is not None and should_run(owner):
+            if owner is not None and should_run(owner) and not socket.paused:
                 served.add(name)
         active = {name: known[name] for name in served if not known[name].schedule.paused}
         self._known, self._active, self._sockets, self._served = known, active, sockets, served

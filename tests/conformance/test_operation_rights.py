@@ -110,6 +110,10 @@ def pause(shop: Shop) -> None:
     network_requests.request(shop.owner, shop.name, "pause")
 
 
+def pause_socket(shop: Shop) -> None:
+    find("pause", "socket").run(shop.owner, f"{shop.name}/parse.spare", "")
+
+
 def stop(shop: Shop) -> None:
     network_requests.request(shop.owner, shop.name, "stop")
 
@@ -141,6 +145,8 @@ USES: dict[str, dict[str, Any]] = {
     "stop processor": {"right": OPERATE},
     "rename processor": {"right": DEVELOP, "argument": "other"},
     "copy processor": {"right": DEVELOP, "argument": "other", "is_locked": False},
+    "pause socket": {"right": OPERATE},
+    "resume socket": {"right": OPERATE, "prepare": pause_socket},
     "pause network": {"right": OPERATE},
     "resume network": {"right": OPERATE, "prepare": pause},
     "start network": {"right": OPERATE, "prepare": stop},

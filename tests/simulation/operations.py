@@ -17,7 +17,7 @@ from flowctl.model.networks.flow import JoinMode, OnFailure
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import deletions
-from flowctl.services.cluster import processors
+from flowctl.services.cluster import processors, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.maintenance import backups
 from flowctl.services.networks import renaming, undo
@@ -88,7 +88,33 @@ class Operations:
         self.has_forgotten_failures |= bool(before - kept - letters)
 
     def pause(self) -> None:
-        """Pause a processor, and resume it."""
+        """Pause a processor or a single task, and resume it."""
+        if self._random.random() < 0.3:
+            self._pause_processor()
+        else:
+            self._pause_socket()
+
+    def _pause_socket(self) -> None:
+        """Let the other tasks work for a while, and end the pause by `resume` or by `undo`."""
+        socket = self._random.choice(self._stage.control.store.flows.sockets(HOME))
+        socket_pauses.request(self._user(), socket, Desired.PAUSED)
+        self._stage.restart_workers()
+        before = self._started_calls(socket.name)
+        for _ in range(self._random.randint(1, 5)):
+            self._stage.work_a_little()
+        assert self._started_calls(socket.name) == before, f"{socket.name} ran while it was paused"
+        if self._random.random() < 0.5:
+            self._undo()
+        else:
+            socket_pauses.request(self._user(), socket, Desired.RUNNING)
+        self._stage.restart_workers()
+
+    def _started_calls(self, socket: str) -> set[tuple[str, object]]:
+        own = CallFilter(network=HOME, socket=socket, limit=_ALL)
+        calls = self._stage.control.store.traffic.calls.page(own)[0]
+        return {(call.id, call.started_at) for call in calls if call.started_at and call.worker}
+
+    def _pause_processor(self) -> None:
         address = f"{HOME}/{self._processor()}"
         for desired in (Desired.PAUSED, Desired.RUNNING):
             processors.request(self._user(), address, desired)

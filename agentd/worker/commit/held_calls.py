@@ -57,7 +57,7 @@ class HeldCallFeed:
         self._sockets: dict[str, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
         self._former: set[str] = set()
-        """The sockets that it had before; calls may have been stored and taken under a former name."""
+        """The sockets that it had before, also paused ones; calls may have been stored and taken under a former name."""
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
         self._has_returns = False
@@ -130,12 +130,14 @@ class HeldCallFeed:
         if self._has_returns and (names := {*self._sockets, *self._former}):
             self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
             self._has_returns = False
-        if not self._sockets:
+        if not (
+            self._sockets or self._taken
+        ):  # the running call of a paused socket needs its lease
             return []
         if now - self._checked >= CHECK_INTERVAL:
             self._check_leases(now)
         self.due = min(self.due, self._checked + CHECK_INTERVAL)
-        return self._take(demand, now) if demand.accepts else []
+        return self._take(demand, now) if demand.accepts and self._sockets else []
 
     def _follow_intake(self, now: float) -> float:
         """Consume the queues of the intake, except those at their `max_length`; return when to look again."""
@@ -157,7 +159,7 @@ class HeldCallFeed:
 
     def _assign(self, assignment: Assignment) -> None:
         partitions = self._control.store.traffic.partitions
-        specs = {socket.queue: socket.spec for socket in assignment.sockets}
+        specs = {socket.queue: socket.spec for socket in assignment.served_sockets}
         used = partitions.backlog(specs)
         sockets = {
             name: spec for name, spec in specs.items() if spec.has_partitions or name in used

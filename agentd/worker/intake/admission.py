@@ -29,6 +29,7 @@ from agentd.worker.intake.executors import Executors
 from agentd.worker.intake.field_line import FieldLine
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
+from agentd.worker.intake.returned_line import ReturnedLine
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND, RESULT_PLUG
@@ -150,6 +151,12 @@ def look_up_duplicate(call: ActiveCall, _admission: Admission) -> Decision | Non
     return Action.LOOK_UP if call.may_be_duplicate else None
 
 
+def give_back_paused(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Give back a call whose socket was paused while the call was prepared."""
+    is_paused = admission.paused and call.route.socket.name in admission.paused
+    return Action.GIVE_BACK if is_paused else None
+
+
 def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls until the rates of their socket and of the processor allow the next one."""
     if admission.socket_rates:
@@ -237,6 +244,7 @@ ARRIVAL_RULES: list[Rule] = [
 """Applied once, when a call arrives."""
 START_RULES: list[Rule] = [
     refuse_expired,
+    give_back_paused,
     limit_rate,
     give_back_stale,
     give_back_former_batch,
@@ -328,6 +336,9 @@ class Admission:
         self.rate_limited: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
+        self._behind = ReturnedLine()
+        self.paused: frozenset[str] = frozenset()
+        """The names of the paused sockets."""
         self._has_paths = False
         """Whether a socket or plug names a field of its values."""
         self.canary: CanaryLine | None = None
@@ -348,6 +359,7 @@ class Admission:
         """Set the processor and its sockets; return whether its limits changed."""
         had_partitions, self.assignment = self.has_partitions, assignment
         self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
+        self.paused = frozenset(socket.name for socket in assignment.sockets if socket.paused)
         self.batch_tasks = {own.name: own.spec.task for own in assignment.sockets if own.spec.batch}
         self._tag_paths = {
             own.name: paths_checksum(own.spec.tags) for own in assignment.sockets if own.spec.tags
@@ -367,7 +379,8 @@ class Admission:
     @property
     def has_work(self) -> bool:
         """Whether `admit` may start or end a call without a new one."""
-        return bool(self.waiting or self.rate_limited or self.canary or self.reading.entries)
+        is_arriving = self.reading.entries or self._behind.entries
+        return bool(self.waiting or self.rate_limited or self.canary or is_arriving)
 
     def set_canary(self, line: CanaryLine | None) -> None:
         """Begin or end a rollout; the calls that waited for the former canary go first."""
@@ -379,6 +392,7 @@ class Admission:
         self.now, decisions = now, Decisions()
         if self._has_paths or self.reading.entries:
             calls = self._with_fields(calls, decisions)
+        calls = self._behind.pass_on(calls)
         tags = self._unrecorded_tags(calls)
         for call in calls:
             if call.state is not _RECEIVED:
@@ -533,6 +547,17 @@ class Admission:
         self.rate_limited.clear()
         self.waiting.clear()
         return calls
+
+    def withdraw_arriving(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
+        """Remove and return the calls that no rule has seen yet: all, or those of some sockets."""
+        return self._behind.withdraw(sockets) + self.reading.withdraw(sockets)
+
+    def withdraw_paused(self) -> list[ActiveCall]:
+        """Remove and return all calls of paused sockets."""
+        calls = self.withdraw()
+        self.put_back([call for call in calls if call.route.socket.name not in self.paused])
+        paused = [call for call in calls if call.route.socket.name in self.paused]
+        return paused + self.withdraw_arriving(self.paused)
 
     def withdraw_cancelled(self) -> Decisions:
         """End the waiting calls that were cancelled, without waiting for their turn."""

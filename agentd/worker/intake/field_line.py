@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
@@ -73,10 +73,16 @@ class FieldLine:
                 passed.ready.append(call)
         return passed
 
-    def withdraw(self) -> list[ActiveCall]:
-        """Remove and return all calls."""
+    def withdraw(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
+        """Remove and return all calls, or those of some sockets."""
         entries, self.entries = self.entries, []
-        return [entry.call for entry in entries]
+        calls = []
+        for entry in entries:
+            if sockets is None or entry.call.route.socket.name in sockets:
+                calls.append(entry.call)
+            else:
+                self.entries.append(entry)
+        return calls
 
     def _entry(self, call: ActiveCall) -> _Entry:
         """Return the entry of an arriving call, and set the fields that are to be read for it."""

@@ -71,9 +71,9 @@ class Triage:
         """New functions, whose queues wait: without its parameters, a join would run with one argument."""
 
     def assign(self, assignment: Assignment) -> None:
-        """Set the sockets and plugs of the assignment."""
+        """Set the sockets and plugs of the assignment; paused sockets get no routes."""
         self.separate = _sockets_with_lanes(assignment)
-        sockets = {socket.name: socket for socket in assignment.sockets}
+        sockets = {socket.name: socket for socket in assignment.served_sockets}
         routes = {s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()}
         for plug in assignment.inbound:
             if target := sockets.get(plug.spec.target):
@@ -204,6 +204,10 @@ def _sockets_with_lanes(assignment: Assignment) -> frozenset[str]:
     if len(sockets) > 1:
         names |= {own.name for own in sockets if own.spec.queue.max_length}
         names |= {plug.spec.target for plug in assignment.inbound if plug.spec.queue.max_length}
+        paused = {target.name for target in assignment.targets if target.paused}
+        # Their calls wait for room until the pause ends.
+        blocked = (plug.spec for plug in assignment.outbound if plug.spec.target in paused)
+        names |= {plug.source for plug in blocked if plug.queue.max_length}
     return frozenset(names)
 
 

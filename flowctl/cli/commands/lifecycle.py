@@ -1,6 +1,6 @@
 """`start`, `stop`, `pause`, `resume`, `restart` and `scale` for processors, `kill` for workers.
 
-Whole networks are in `networks`.
+Whole networks are in `networks`, and single sockets in `socket_pauses`.
 """
 
 from __future__ import annotations
@@ -13,15 +13,16 @@ import typer
 
 from flowctl.cli.commands.agents import request_agents
 from flowctl.cli.commands.networks import request_networks
+from flowctl.cli.commands.socket_pauses import request_socket, socket_address, wait_for_sockets
 from flowctl.cli.frame.batch import existing_names, for_each
-from flowctl.cli.frame.completion import complete_processor, complete_worker
+from flowctl.cli.frame.completion import complete_pausable, complete_processor, complete_worker
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Worker
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.states import Desired
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address, is_kind, kind_of
@@ -29,9 +30,24 @@ from flowctl.render.basics.table import builtin
 from flowctl.services import operations
 from flowctl.services.cluster import fleet, health, locks, running_calls
 from flowctl.services.control import Control
+from flowctl.text.formatting import first_of
 
 Done = Callable[[Processor, str], str]
 """Return the message for a changed processor; the second argument describes its state."""
+_Pausable = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="NAME...",
+        help="Names of processors, or of tasks as PROCESSOR.SOCKET; or `network` and names: all processors of these networks.",
+        autocompletion=complete_pausable,
+    ),
+]
+_PAUSING = ("pause", "resume")
+"""The operations that also apply to single sockets."""
+
+
+def _resume_message(found: Processor, now: str) -> str:
+    return f"{now}; still paused: {first_of(found.paused_sockets)}" if found.paused_sockets else now
 
 
 def _state(_found: Processor, now: str) -> str:
@@ -75,13 +91,23 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
     ) -> None:
         request(ctx, names, wait, timeout, force)
 
-    command = run_ending if verb in running_calls.ENDING else run
+    def run_pausing(
+        ctx: typer.Context, names: _Pausable, wait: Wait = False, timeout: Timeout = ""
+    ) -> None:
+        request(ctx, names, wait, timeout, False)
+
+    command = (
+        run_ending if verb in running_calls.ENDING else run_pausing if verb in _PAUSING else run
+    )
     app.command(name=verb, epilog=example, help=text)(command)
     return app
 
 
 start_app = _verb(
-    "start", "flowctl start price --wait\nflowctl start network shop", "Start processors."
+    "start",
+    "flowctl start price --wait\nflowctl start network shop",
+    "Start processors.",
+    _resume_message,
 )
 stop_app = _verb(
     "stop",
@@ -90,11 +116,15 @@ stop_app = _verb(
 )
 pause_app = _verb(
     "pause",
-    "flowctl pause price\nflowctl pause network shop",
-    "Pause processors: their workers keep running but start no new calls.",
+    "flowctl pause price\nflowctl pause tasks.charge\nflowctl pause network shop",
+    "Pause processors or single tasks: their workers keep running but start no new calls of them.\n\n"
+    "Running calls finish, and all others wait. A task stays paused until it is resumed by its own name.",
 )
 resume_app = _verb(
-    "resume", "flowctl resume price\nflowctl resume network shop", "Resume paused processors."
+    "resume",
+    "flowctl resume price\nflowctl resume tasks.charge\nflowctl resume network shop",
+    "Resume paused processors or tasks.",
+    _resume_message,
 )
 restart_app = _verb(
     "restart",
@@ -195,14 +225,17 @@ def _act(
 ) -> None:
     operation = operations.find(verb, "processor")
     session = session_of(ctx)
-    if len(names) > 1 and is_kind(names[0]) and kind_of(names[0]) == "processor":
-        names = names[1:]
+    names = _without_kind(verb, names)
     limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         changed: list[Processor] = []
+        sockets: list[Socket] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
         def one(name: str) -> None:
+            if verb in _PAUSING and (socket := socket_address(control, verb, _bare(name))):
+                sockets.append(request_socket(session, control, verb, socket))
+                return
             run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
             found: Processor = (
                 running_calls.run_and_interrupt(control, "processor", _bare(name), run)
@@ -224,6 +257,19 @@ def _act(
         finally:
             if wait and changed:
                 _wait(session, control, changed, since, limit)
+            if wait and sockets:
+                wait_for_sockets(session, control, sockets, limit)
+
+
+def _without_kind(verb: str, names: list[str]) -> list[str]:
+    """Return the names in `processor NAME...`; those in `socket NAME...` as addresses."""
+    kind = kind_of(names[0]) if len(names) > 1 and is_kind(names[0]) else ""
+    if kind == "processor":
+        return names[1:]
+    # An App's processor is called `tasks`.
+    if verb in _PAUSING and kind in ("socket", "task") and names[0] != "tasks":
+        return [f"socket/{name}" for name in names[1:]]
+    return names
 
 
 def _wait(

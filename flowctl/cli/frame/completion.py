@@ -49,6 +49,11 @@ complete_approval = _completer("approval")
 complete_version = _completer("version")
 
 
+def complete_pausable(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Complete the name of a processor, or after its dot that of a socket."""
+    return (complete_socket if "." in incomplete else complete_processor)(ctx, incomplete)
+
+
 def complete_context(incomplete: str) -> list[str]:
     """Complete the name of a context."""
     from flowctl.config.settings import load

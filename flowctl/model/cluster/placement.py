@@ -54,6 +54,11 @@ class Assignment(Struct, frozen=True, kw_only=True):
         return structs.replace(self, processor=self.canary.processor, commit="", canary=None)
 
     @property
+    def served_sockets(self) -> tuple[Socket, ...]:
+        """The sockets that are not paused."""
+        return tuple(socket for socket in self.sockets if not socket.paused)
+
+    @property
     def executors(self) -> int:
         """The desired number of executors."""
         return self.processor.spec.executors_for(self.deployment.concurrency)

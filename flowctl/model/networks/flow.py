@@ -32,6 +32,7 @@ from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
 from flowctl.model.networks.reservations import Reservation, executors_for
 from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.schedule import schedule_text as schedule_text
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
@@ -40,7 +41,6 @@ from flowctl.model.networks.waits import Join as Join
 from flowctl.model.networks.waits import JoinMode as JoinMode
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
-from flowctl.text.formatting import duration
 
 
 class Original(Struct, frozen=True, kw_only=True):
@@ -502,6 +502,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """The ID of the rollout in which `spec` is the canary; empty if it has one version."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""
+    paused_sockets: tuple[str, ...] = ()
+    """Those of its sockets that a user has paused, as `processor.socket`."""
     lock: Lock | None = None
     """Its lock, or that of its network; only set in a `Topology`, and by `services.locks`."""
 
@@ -548,6 +550,8 @@ class Socket(Record, frozen=True, kw_only=True):
     task: Task | None = None
     key_scope: str = ""
     """Its first queue, or another lasting name; empty if a program of 0.5.0 has added the socket."""
+    paused: bool = False
+    """Paused by a user, apart from its processor: its calls wait."""
 
     @property
     def scope_of_keys(self) -> str:
@@ -576,15 +580,6 @@ class Topology(Struct, frozen=True, kw_only=True):
     plugs: tuple[Plug, ...]
     sends: tuple[tuple[str, str], ...] = ()
     """The sockets that send and that receive, as learned from the calls; read only for graphs."""
-
-
-def schedule_text(schedule: Schedule | None) -> str:
-    """Return a schedule in one line; empty without a schedule."""
-    if schedule is None:
-        return ""
-    if schedule.cron:
-        return f"cron {schedule.cron} {schedule.timezone}"
-    return f"every {duration(schedule.every)}" if schedule.every else f"at {schedule.at}"
 
 
 def on_failure_text(plug: PlugSpec) -> str:

@@ -8,6 +8,7 @@ from typing import Annotated
 from msgspec import Struct, structs
 
 from flowctl.model.declarations import RecipeKey
+from flowctl.text.formatting import duration
 
 
 class Catchup(StrEnum):
@@ -54,3 +55,12 @@ class Schedule(Struct, frozen=True, kw_only=True):
         if other is None:
             return False
         return structs.replace(self, payload=other.payload, overlap=other.overlap) == other
+
+
+def schedule_text(schedule: Schedule | None) -> str:
+    """Return a schedule in one line; empty without a schedule."""
+    if schedule is None:
+        return ""
+    if schedule.cron:
+        return f"cron {schedule.cron} {schedule.timezone}"
+    return f"every {duration(schedule.every)}" if schedule.every else f"at {schedule.at}"

@@ -17,6 +17,8 @@ from flowctl.text.formatting import one_line, plain
 SIGNS = {"add": "+", "update": "~", "remove": "-"}
 """The sign of each action, in the order in which they are counted."""
 _FIRST = 3
+_OBJECTS = {"requested": "processor", "pause": "socket", "serving": "agent"}
+"""The kinds of the objects whose status a difference contains."""
 
 
 def describe_change(changed: Sequence[Difference]) -> str:
@@ -34,7 +36,7 @@ def describe_change(changed: Sequence[Difference]) -> str:
 
 def difference_text(difference: Difference) -> str:
     """Return one difference in a few words; empty if the object was added or removed with its processor."""
-    kind = {"requested": "processor", "serving": "agent"}.get(difference.kind, difference.kind)
+    kind = _OBJECTS.get(difference.kind, difference.kind)
     if difference.formerly:
         return f"processor {difference.formerly} renamed to {difference.name}"
     sides = difference.before, difference.after  # equal if only code files were edited

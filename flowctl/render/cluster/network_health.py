@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from flowctl.render.basics.table import Field, attributes, number, short
-from flowctl.render.networks.flow_tables import LOCK, with_lock
+from flowctl.render.networks.flow_tables import LOCK, with_rare
 from flowctl.text.formatting import age
 
 FLOWS = (
@@ -22,4 +22,4 @@ FLOWS = (
     Field("updated_at", show=age, wide=True, title="CHANGED"),
     Field("reason", show=short(60)),
 )
-flows = partial(with_lock, "networks", FLOWS)
+flows = partial(with_rare, "networks", FLOWS)

@@ -25,7 +25,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.webhooks import PATH
-from flowctl.text.formatting import NOTHING, age, clock_time, duration, plain, size
+from flowctl.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 
 if TYPE_CHECKING:
     from flowctl.model.summaries import QueueRow
@@ -52,16 +52,27 @@ def _seconds(value: Any, _now: datetime) -> str:
 LOCK = Field("lock", show=lambda lock, _now: f"by {lock.locked_by}" if lock else NOTHING, wide=True)
 
 
-def with_lock(kind: str, fields: Sequence[Field], values: Iterable[Any], now: datetime) -> Table:
-    """Return a table that always shows the column `lock` if something is locked."""
+PAUSED = Field("paused", show=lambda paused, _now: "yes" if paused else NOTHING, wide=True)
+PAUSED_SOCKETS = Field(
+    "paused_sockets",
+    lambda processor: list(processor.paused_sockets),
+    lambda names, _now: first_of([name.partition(".")[2] for name in names]) if names else NOTHING,
+    wide=True,
+    title="PAUSED",
+)
+_RARE = {"lock": LOCK, "paused": PAUSED, "paused_sockets": PAUSED_SOCKETS}
+
+
+def with_rare(kind: str, fields: Sequence[Field], values: Iterable[Any], now: datetime) -> Table:
+    """Return a table that shows the columns of locks and pauses whenever a row has one."""
     rows = list(values)
-    locked = any(row.lock for row in rows)
-    return build(
-        kind,
-        [replace(LOCK, wide=not locked) if field is LOCK else field for field in fields],
-        rows,
-        now,
-    )
+    used = [
+        field
+        for name, field in _RARE.items()
+        if field in fields and any(getattr(row, name) for row in rows)
+    ]
+    shown = [replace(field, wide=False) if field in used else field for field in fields]
+    return build(kind, shown, rows, now)
 
 
 NETWORKS = (
@@ -74,7 +85,7 @@ NETWORKS = (
     Field("updated_at", show=age, title="UPDATED"),
     Field("created_at", show=age, wide=True, title="CREATED"),
 )
-networks = partial(with_lock, "networks", NETWORKS)
+networks = partial(with_rare, "networks", NETWORKS)
 
 
 def source_text(source: Source) -> str:
@@ -103,6 +114,7 @@ def _source(processor: Processor) -> str:
 PROCESSORS = (
     *attributes("name network status"),
     LOCK,
+    PAUSED_SOCKETS,
     Field("desired", lambda processor: processor.requested_status),
     Field("concurrency", lambda processor: processor.spec.concurrency, right=True),
     Field(
@@ -128,10 +140,11 @@ PROCESSORS = (
     Field("updated_at", show=age, wide=True, title="UPDATED"),
     Field("error", show=_short),
 )
-processors = partial(with_lock, "processors", PROCESSORS)
+processors = partial(with_rare, "processors", PROCESSORS)
 
 SOCKETS = (
     *attributes("name network"),
+    PAUSED,
     Field("task", lambda socket: socket.spec.task),
     Field("schedule", lambda socket: schedule_text(socket.spec.schedule)),
     Field(
@@ -146,7 +159,7 @@ SOCKETS = (
     ),
     Field("queue"),
 )
-sockets = partial(build, "sockets", SOCKETS)
+sockets = partial(with_rare, "sockets", SOCKETS)
 
 TASKS = (
     *attributes("name processor module"),

@@ -16,7 +16,7 @@ from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.held_calls import HeldQuery
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery
 from flowctl.model.calls.messages import Failure, Message, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
@@ -25,6 +25,7 @@ from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
+from flowctl.planning.findings import PAUSED
 from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
@@ -88,11 +89,21 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
         return None
     for held in waits.held_calls(control, HeldQuery(ids=[name])):
         given = held.message if held.message.content_type else None
-        text = held_text(held, control.clock.now())
+        text = _describe_held(control, held)
         return QueuedCall(call=waits.call_of_held(held), waits=text, given=given)
     message = Message.first(CallId(name), Value(b"", ""))
     place = QueuePosition(queue=queue, message=message, delivered=True)
     return structs.replace(_describe_queued(control, place, None), given=None)
+
+
+def _describe_held(control: Control, held: HeldCall) -> str:
+    """Return what a held call waits for, and whether its socket is paused."""
+    text = held_text(held, control.clock.now())
+    network, _, socket = held.socket.partition(".")
+    with suppress(NotFound):
+        if control.store.flows.socket(socket, network).paused:
+            return f"{text}; {socket} {PAUSED}"
+    return text
 
 
 def _search(control: Control, name: str) -> QueuedCall:
@@ -137,7 +148,7 @@ def delay_of(control: Control, call_id: str) -> str:
     timer = stored_calls.timer_of(control, call_id)
     if timer is None or is_trash(timer.queue):
         held = waits.held_calls(control, HeldQuery(ids=[call_id]))
-        return f"the call is {held_text(held[0], control.clock.now())}" if held else ""
+        return f"the call is {_describe_held(control, held[0])}" if held else ""
     return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
 
 
@@ -257,6 +268,6 @@ def _status_in_queue(
 
 def _unserved_reason(control: Control, network: str, socket: str) -> str:
     try:
-        return health.unserved_reason(control, network, socket.partition(".")[0])
+        return health.unserved_reason(control, network, socket)
     except NotFound:
         return "its processor was removed"

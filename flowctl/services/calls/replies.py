@@ -237,7 +237,7 @@ def to_pending_call(socket: Socket, ids: Sequence[CallId]) -> PendingCall:
 def _describe_queued(control: Control, socket: Socket) -> str:
     """Describe a call without a record: running since a moment ago, or waiting, with the cause if known."""
     try:
-        why = health.unserved_reason(control, socket.network, socket.processor)
+        why = health.unserved_reason(control, socket.network, socket.name)
     except NotFound:
         why = f"{socket.processor} was removed or renamed"
     if why:

@@ -41,13 +41,16 @@ def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
 def _row(control: Control, socket: Socket, schedule: Schedule, goes_on: bool) -> ScheduleRow:
     now, last = control.clock.now(), control.store.scheduling.last_fire(socket.queue)
     anchor = max(last, socket.timed_at) if last else socket.timed_at
+    goes_on = goes_on and not socket.paused
     fires = goes_on and not schedule.paused
     due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
     if fires and due is None:
         due = next_due(schedule, anchor)  # its last time has passed, but was not processed
     is_overdue = due is not None and due <= now
     ran = control.store.scheduling.last_fire(socket.queue, called=True)
-    return ScheduleRow(socket.name, socket.network, schedule, ran, due, goes_on, is_overdue)
+    return ScheduleRow(
+        socket.name, socket.network, schedule, ran, due, goes_on, is_overdue, socket.paused
+    )
 
 
 def put(

@@ -308,9 +308,12 @@ def _add_missing_daemon(
 
 
 def unserved_reason(control: Control, network: str, name: str) -> str:
-    """Return why the calls of a processor are not executed now; empty if they are."""
+    """Return why the calls of a processor, or of `processor.socket`, are not executed now; empty if they are."""
     try:
-        found = live(control, control.store.flows.processor(name, network))
+        found = control.store.flows.processor(name.partition(".")[0], network)
+        if name in found.paused_sockets:
+            return findings.paused_socket(found, name).text
+        found = live(control, found)
     except StateDenied:  # callers do not see workers
         return ""
     if gate := findings.closed_gate(found):
@@ -324,20 +327,26 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
 
 def consumer_of(control: Control, queue: str) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if there is none."""
+    network, socket = _target_of(control, queue)
+    return network, socket.partition(".")[0]
+
+
+def _target_of(control: Control, queue: str) -> tuple[str, str]:
+    """Return the network and name of the socket that a queue leads to; empty if there is none."""
     flows = control.store.flows
     for socket in flows.sockets():
         if socket.queue == queue:
-            return socket.network, socket.processor
+            return socket.network, socket.name
     for plug in flows.plugs():
         if plug.queue == queue:
-            return plug.network, plug.spec.target.partition(".")[0]
+            return plug.network, plug.spec.target
     return "", ""
 
 
 def unserved_queue(control: Control, queue: str) -> str:
     """Return why the messages of a queue are not consumed now; empty if they are."""
-    network, processor = consumer_of(control, queue)
-    return unserved_reason(control, network, processor) if processor else f"{queue} has no consumer"
+    network, socket = _target_of(control, queue)
+    return unserved_reason(control, network, socket) if socket else f"{queue} has no consumer"
 
 
 def live(control: Control, processor: Processor) -> Processor:

@@ -37,6 +37,8 @@ def rate_limit(processor: Processor, socket: str = "") -> Finding | None:
 
 def obstacle(processor: Processor, socket: str = "") -> Finding | None:
     """Return the main reason why a processor leaves messages in its queues, if there is one."""
+    if socket in processor.paused_sockets:
+        return findings.paused_socket(processor, socket)
     return next(iter(findings.of_processor(processor)), None) or rate_limit(processor, socket)
 
 

@@ -16,7 +16,7 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
 from flowctl.planning import rollout_reports
-from flowctl.planning.findings import BRIEF_JOIN, silent_agent
+from flowctl.planning.findings import BRIEF_JOIN, PAUSED, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, flow_graphs, waits
@@ -147,7 +147,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets = {
         socket.name: _socket(
-            meter, stored, socket, processors[socket.processor],
+            meter, stored, socket, _state_of(socket, processors[socket.processor]),
             {socket.queue: reading.sockets[socket.name]}
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
@@ -173,6 +173,15 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     return Overlay(
         plugs=plugs, processors=processors | totals(topology, processors), sockets=sockets
     )
+
+
+def _state_of(socket: Socket, processor: ProcessorLive) -> ProcessorLive:
+    """Return the state of a processor as it applies to one of its sockets."""
+    numbers = structs.replace(processor, paused_sockets=0)
+    if not socket.paused:
+        return numbers
+    finding = f"{socket.name} {PAUSED}"
+    return structs.replace(numbers, status="paused", finding=finding, utilisation=None, limiting="")
 
 
 def _socket(

@@ -125,6 +125,8 @@ def _extensions(seen: Observation) -> Iterator[Finding]:
 def _processors(seen: Observation) -> Iterator[Finding]:
     yield from filter(None, map(findings.undesired_state, seen.processors))
     yield from filter(None, map(findings.closed_gate, seen.processors))
+    for processor in seen.processors:
+        yield from findings.paused_sockets(processor)
 
 
 def _progress(seen: Observation) -> Iterator[Finding]:

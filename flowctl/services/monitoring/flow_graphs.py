@@ -309,8 +309,9 @@ class FlowMeter:
 
     def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
         name = processor.name
-        entries = self._entries.get(name, ())
-        carried = self._inbound.get(name, ())
+        paused = processor.paused_sockets  # no concurrency would shorten their queues
+        entries = [socket for socket in self._entries.get(name, ()) if not socket.paused]
+        carried = [plug for plug in self._inbound.get(name, ()) if plug.spec.target not in paused]
         sent = [pace for socket in entries for pace in self._direct.get(socket.name, ())]
         direct = sum(self._change(socket.queue) for socket in entries)
         waiting = sum(self.depth(socket.queue) or 0 for socket in entries)
@@ -350,6 +351,7 @@ class FlowMeter:
         return min(1.0, sum(worker.busy for worker in mine) / capacity) if capacity else None
 
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
+        paused = {socket.name for socket in self.topology.sockets if socket.paused}
         return [
             PlugRate(
                 source=_owner(plug.spec.source),
@@ -357,6 +359,7 @@ class FlowMeter:
                 rate=plugs[plug.name].in_rate or 0.0,
             )
             for plug in self.topology.plugs
+            if plug.spec.target not in paused
         ]
 
     def _processor(
@@ -371,6 +374,7 @@ class FlowMeter:
             lock=processor.lock.sentence if processor.lock else "",
             finding=next((finding.text for finding in findings.of_processor(processor)), ""),
             closed=bool(processor.closed),
+            paused_sockets=len(processor.paused_sockets),
             rate_limit=stage.rate,
             is_rate_limited=is_rated(stage) and stage.serves,
         )

@@ -263,9 +263,10 @@ class _NetworkTree:
         if below is None:
             below = tuple(self.plug(plug) for plug in self._leaving.get(found.name, ()))
         live = self.reading.sockets[found.name]
+        status = "paused" if found.paused else ""
         document = _traffic_document(live) | {"queue": found.queue, "ready": live.depth}
         note = schedule_text(found.spec.schedule) or _forecast(live)
-        return TreeItem("socket", found.name, self.network, "", "", note, document, below)
+        return TreeItem("socket", found.name, self.network, status, "", note, document, below)
 
     def plug(self, found: Plug) -> TreeItem:
         """Return a plug as it leaves its socket."""

@@ -54,6 +54,7 @@ def _explain(seen: Observation, general: Sequence[Finding], processor: Processor
     stall = [finding for finding in own if finding.check == findings.PROGRESS]
     found = [
         *findings.requests(processor),
+        *findings.paused_sockets(processor),
         *_causes(seen, general, processor),
         *stall,
         *_ending(control, processor),
@@ -172,7 +173,7 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
     remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
     for row in rows:
         waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
-        yield replace(waiting, remedy=remedy)
+        yield waiting if findings.PAUSED in row.reason else replace(waiting, remedy=remedy)
 
 
 def _earlier_failures(control: Control, processor: Processor) -> Iterator[Finding]:

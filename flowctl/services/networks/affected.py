@@ -47,6 +47,23 @@ def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
             yield f"{source} is {states[source]}, but {target} is not: the waiting calls of {old} will run there"
 
 
+def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
+    """Yield the sockets that stay paused, and those whose pause ends while others are added."""
+    if changes.new or changes.is_empty:
+        return
+    new_names = renames(changes, target)
+    removed = {change.name for change in changes.of("socket", "remove")} - new_names.keys()
+    for socket in control.store.flows.sockets(changes.network):
+        if not socket.paused:
+            continue
+        name = f"{changes.names.get(socket.processor, socket.processor)}.{socket.spec.name}"
+        if name not in removed:
+            name = new_names.get(name, name)
+            yield f"{name} stays paused: flowctl resume {changes.network}/{name}"
+        elif changes.of("socket", "add"):
+            yield f"{name} is paused, and its pause ends with it: the added sockets will run their calls"
+
+
 def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each queue with messages whose default priority changes: each priority has its own part."""
     for change in changes.changes:

@@ -37,6 +37,9 @@ class Requested:
         message = (
             f"network {network}: {verb} requested for {plural(len(self.processors), 'processor')}"
         )
+        paused = [name for item in self.processors for name in item.paused_sockets]
+        if paused and verb in ("start", "resume"):
+            message += f"; still paused: {', '.join(paused)}"
         return f"{message}; unchanged: {_with_states(self.left)}" if self.left else message
 
 

@@ -1,7 +1,7 @@
 """State of operation that is stored with the recipe of a network, and that applying a recipe keeps.
 
 It is the concurrency that autoscaling has set, and the pause of a schedule. All other state is stored
-apart from the recipe.
+apart from the recipe, such as the pause of a socket.
 """
 
 from __future__ import annotations

@@ -28,6 +28,7 @@ from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert
 from flowctl.recipe.editing.draft_edits import with_new_names
 from flowctl.recipe.load.new_names import in_turn
 from flowctl.services import change_log
+from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
@@ -35,7 +36,7 @@ from flowctl.services.queues import backlog, queues, trash
 from flowctl.text.formatting import plural
 
 _RECENT = 500
-_OPERATED = frozenset({"requested", "gate", "serving", "lock"})
+_OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})
 """Kinds of differences that operators make, besides those of the concurrency."""
 
 
@@ -172,6 +173,8 @@ def _reverse(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         _shift(control, entry, entry.shift, again=again)
     elif any(difference.kind == "serving" for difference in entry.differences):
         _agent(control, entry, again=again)
+    elif entry.differences[0].kind == socket_pauses.KIND:
+        _pause(control, entry, again=again)
     elif entry.differences[0].kind == renaming.KIND:
         made = _entry(control, entry, entry.result, again=again)
         renaming.reverse(control, entry, made, again=again)
@@ -246,6 +249,21 @@ def _agent(control: Control, entry: Entry, *, again: bool) -> None:
             refuse_stale([f"agent {change.name}"])
         fleet.request_agent(change.name, Desired(target))
         return None, _entry(control, entry, f"agent {change.name} {target}", again=again)
+
+    control.store.journal.keep(work)
+
+
+def _pause(control: Control, entry: Entry, *, again: bool) -> None:
+    (change,) = _differences_of(entry, again=again)
+
+    def work() -> tuple[None, Entry]:
+        _refuse_concurrent(control, entry)
+        sockets = control.store.flows.sockets(entry.network)
+        present = [socket_pauses.requested_status(s) for s in sockets if s.name == change.name]
+        if present != [change.before]:
+            refuse_stale([f"socket {change.name}"])
+        socket_pauses.write(control, entry.network, change.name, Desired(change.after))
+        return None, _entry(control, entry, describe_change([change]), again=again)
 
     control.store.journal.keep(work)
 

@@ -189,7 +189,7 @@ def _next_places(
 def _queued(control: Control, network: str, socket: str, call: str = "") -> RunPlace:
     why = "its processor was removed"
     with suppress(NotFound):
-        why = health.unserved_reason(control, network, socket.partition(".")[0])
+        why = health.unserved_reason(control, network, socket)
     return RunPlace(RunStatus.QUEUED, network, socket, call, why)
 
 

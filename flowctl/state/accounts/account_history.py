@@ -5,13 +5,17 @@ FUNCTIONS = """
 CREATE OR REPLACE FUNCTION flowctl_complete_history() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
-    changed jsonb := to_jsonb(COALESCE(NEW, OLD));
+    changed jsonb := flowctl_subject(TG_TABLE_NAME, to_jsonb(COALESCE(NEW, OLD)));
     place text := COALESCE(changed ->> 'network', '');
     names text[] := ARRAY[TG_TABLE_NAME || '/' || (changed ->> 'name'),
         'processor/' || (changed ->> 'processor'), 'agent/' || (changed ->> 'agent')];
     parts jsonb := '[]';
 BEGIN
-    IF TG_TABLE_NAME = 'network' THEN
+    IF changed IS NULL THEN
+        RETURN NULL;
+    ELSIF TG_TABLE_NAME = 'counter' THEN
+        names := ARRAY['socket/' || (changed ->> 'name')];
+    ELSIF TG_TABLE_NAME = 'network' THEN
         place := changed ->> 'name';
     ELSIF TG_TABLE_NAME = 'object_lock' THEN
         names := ARRAY[(changed ->> 'kind') || '/' || COALESCE(NULLIF(changed ->> 'name', ''), place)];

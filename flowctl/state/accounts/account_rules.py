@@ -57,6 +57,11 @@ _IS_HELD = (
 )
 _KEEPS_VALUES = f"{NO_PERSON} OR flowctl_may('administer')"
 _COUNTS = "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api') OR flowctl_may('administer')"
+_IS_PAUSE = (
+    "starts_with(name, 'paused/')"
+    " AND EXISTS (SELECT 1 FROM socket WHERE 'paused/' || socket.id = counter.name)"
+)
+"""Whether a counter is the pause of a socket that the account sees."""
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
@@ -64,9 +69,15 @@ RULES: dict[str, Rule] = {
     # Requests for logs increase the revision, too. Others are positions in the events, and totals of calls.
     # Everybody reads the sends for the graph; their names are IDs of sockets.
     "counter": Rule(
-        f"{_COUNTS} OR starts_with(name, 'sends/')",
-        {"read": "UPDATE (value)", "scheduler": "INSERT, UPDATE, DELETE"},
-        limits={"UPDATE": _COUNTS},
+        f"{_COUNTS} OR starts_with(name, 'sends/') OR {_IS_PAUSE}",
+        {
+            "read": "UPDATE (value)",
+            "operate": "INSERT, DELETE",
+            "develop": "INSERT",  # a pause moves with its task
+            "scheduler": _ALL,
+        },
+        limits={"UPDATE": _COUNTS}
+        | dict.fromkeys(("INSERT", "DELETE"), f"flowctl_may('scheduler') OR {_IS_PAUSE}"),
     ),
     "token": Rule("", {"administer": _ALL, "api": "SELECT"}, "administer", author="created_by"),
     "account": Rule(

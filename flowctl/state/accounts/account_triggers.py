@@ -29,6 +29,15 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     )
 $$;
 
+-- The row that a changed row describes: for a pause that of its socket, or NULL.
+CREATE OR REPLACE FUNCTION flowctl_subject(changed_table name, changed jsonb) RETURNS jsonb
+LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
+    SELECT CASE changed_table
+        WHEN 'counter' THEN (SELECT to_jsonb(socket) FROM socket WHERE 'paused/' || id = changed ->> 'name')
+        ELSE changed
+    END
+$$;
+
 -- The arguments are the columns that name processors, or sockets of processors.
 -- Deferred, so that flowctl can refuse the change first, with the reason of the lock.
 CREATE OR REPLACE FUNCTION flowctl_check_locks() RETURNS trigger
@@ -43,6 +52,7 @@ BEGIN
         held := OLD;
     ELSIF EXISTS (SELECT 1 FROM object_lock WHERE locked_by <> session_user::text) THEN
         FOREACH changed IN ARRAY ARRAY[to_jsonb(OLD), to_jsonb(NEW)] LOOP
+            changed := flowctl_subject(TG_TABLE_NAME, changed);
             place := COALESCE(changed ->> 'network', changed ->> 'name');
             names := ARRAY(SELECT split_part(changed ->> field, '.', 1) FROM unnest(TG_ARGV) AS field);
             IF TG_TABLE_NAME = 'secret' THEN
@@ -296,6 +306,11 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
                     OR flowctl_unscaled(spec::jsonb) IS DISTINCT FROM flowctl_unscaled(item -> 'after')
                 WHEN 'requested' THEN requested_status IS DISTINCT FROM item ->> 'after'
                 WHEN 'gate' THEN closed IS DISTINCT FROM (item ->> 'after' = 'closed')
+                WHEN 'pause' THEN NOT EXISTS (
+                    SELECT 1 FROM socket WHERE socket.network = entry.network AND socket.name = item ->> 'name'
+                        AND (item ->> 'after' = 'paused')
+                            = EXISTS (SELECT 1 FROM counter WHERE counter.name = 'paused/' || socket.id)
+                )
                 WHEN 'serving' THEN item ->> 'after' IS DISTINCT FROM
                     (SELECT agent.requested_status FROM agent WHERE agent.name = item ->> 'name')
                 ELSE item ->> 'kind' <> 'lock'
@@ -310,7 +325,7 @@ REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_check_locks, flowctl_check_processor, flowctl_check_call,
     flowctl_check_deleted_event, flowctl_check_entry, flowctl_check_links, flowctl_check_embedded,
     flowctl_follow_network, flowctl_follow_socket, flowctl_ignores_locks,
-    flowctl_is_person, flowctl_unscaled CASCADE;
+    flowctl_is_person, flowctl_subject, flowctl_unscaled CASCADE;
 DROP FUNCTION IF EXISTS flowctl_is_operation(journal, jsonb) CASCADE;
 """
 
@@ -348,6 +363,8 @@ _SETTINGS = "name, spec, generation, restarts, requested_status, closed"
 _RECIPE = "name, strategy, recipe, description, comments, pages"
 _SAME_KEY = f"{_PEOPLE} AND OLD.key_id = NEW.key_id"
 """With a new key, the values stay the same."""
+_PAUSES = f"starts_with(NEW.name, 'paused/') AND {_PEOPLE}"
+_RESUMES = f"starts_with(OLD.name, 'paused/') AND {_PEOPLE}"
 _TRIGGERS = {
     "flowctl_check": (
         # Schedulers scale processors, too, and agents delete those that are to be removed.
@@ -410,6 +427,14 @@ _TRIGGERS = {
         _history_trigger("worker", "UPDATE OF doomed"),
     ),
     "flowctl_history_value": (_history_trigger("secret", "UPDATE")._replace(condition=_SAME_KEY),),
+    "flowctl_locks_pause": (
+        _lock_trigger("counter", "INSERT", "processor")._replace(condition=_PAUSES),
+    ),
+    "flowctl_locks_resume": (
+        _lock_trigger("counter", "DELETE", "processor")._replace(condition=_RESUMES),
+    ),
+    "flowctl_history_pause": (_history_trigger("counter", "INSERT")._replace(condition=_PAUSES),),
+    "flowctl_history_resume": (_history_trigger("counter", "DELETE")._replace(condition=_RESUMES),),
     "flowctl_queues": (
         _Trigger(
             "daemon_request",

@@ -228,7 +228,7 @@ class Partitions(Repository):
 
     @reading
     def paused_partners(self, sockets: Sockets) -> set[str]:
-        """Return the sockets of paused processors that share a limit with one of these."""
+        """Return the paused sockets, and those of paused processors, that share a limit with one of these."""
         return paused_sockets(self.database, _shared_limits(sockets)).difference(sockets)
 
     def free_places_of(self, paused: Collection[str], sockets: Sockets) -> bool:

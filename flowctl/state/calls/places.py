@@ -3,7 +3,7 @@
 Nothing is counted in a column: the places in use are the rows that have one. Each query reads a few entries of an
 index, however many calls are held.
 
-The calls of a paused processor have no places in a limit that it shares. They are *passed over*: the first of each
+The calls of a paused socket or processor have no places in a limit that it shares. They are *passed over*: the first of each
 partition is due at the time 0, so their worker continues the partition when it takes calls again.
 """
 
@@ -28,6 +28,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import count, select, server_time, update
 from flowctl.state.db.tables import ProcessorRow, SocketRow
 from flowctl.state.db.traffic_tables import HeldCallRow
+from flowctl.state.networks.socket_pauses import IS_PAUSED
 
 Partition = tuple[str, str]
 """The columns `limit_name` and `limit_partition`."""
@@ -108,18 +109,19 @@ def take_places(database: Database, rows: Sequence[int]) -> None:
 
 
 def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
-    """Return the sockets that have one of these limits, and whose processors take no calls."""
+    """Return the sockets that have one of these limits, and are paused or have a processor that takes no calls."""
     if not names:
         return set()
     owner, networks = ProcessorRow, sorted({name.partition(".")[0] for name in names})
     paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
-    if not paused:
-        return set()
-    where = SocketRow.network.in_(networks), SocketRow.processor.in_([name for _, name in paused])
+    is_likely = SocketRow.processor.in_([name for _, name in paused]) | IS_PAUSED
+    fields = SocketRow.queue, SocketRow.spec, IS_PAUSED
+    rows = select(database, fields, SocketRow.network.in_(networks), is_likely)
     return {
         socket
-        for socket, spec in select(database, [SocketRow.queue, SocketRow.spec], *where)
-        if spec.limit_name(socket) in names and tuple(socket.split(".")[:2]) in paused
+        for socket, spec, is_paused in rows
+        if spec.limit_name(socket) in names
+        and (is_paused or tuple(socket.split(".")[:2]) in paused)
     }
 
 
@@ -139,7 +141,7 @@ def _first_calls(database: Database, looks: Sequence[Row], most: int) -> dict[Pa
 def _next_calls(
     database: Database, free: Mapping[Partition, int], active: Collection[str]
 ) -> list[Row]:
-    """Return the calls that get these free places, and pass over those of paused processors."""
+    """Return the calls that get these free places, and pass over those of paused sockets."""
     looks: dict[int, list[Row]] = {}
     for key, most in free.items():
         looks.setdefault(most, []).append((*key, ""))

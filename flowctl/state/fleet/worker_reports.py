@@ -1,7 +1,7 @@
 """What the worker of each deployment has read, so that a command can wait until a change is in effect.
 
 It confirms the cancelled calls that it is certain not to start, and reports the plugs that it sends results
-over. A worker writes its first confirmation before it reads the cancellations and receives any message. So
+over and its paused sockets. A worker writes its first confirmation before it reads the cancellations and receives any message. So
 whoever cancels a call finds every worker that could start it without knowing of the cancellation.
 """
 
@@ -21,7 +21,7 @@ from flowctl.state.db.database import Database, Repository, reading, snapshot, t
 from flowctl.state.db.rows import delete, exactly, select, server_time, update
 from flowctl.state.db.tables import AgentRow, PlugRow, WorkerRow
 from flowctl.state.db.traffic_tables import WorkerReportRow
-from flowctl.state.networks import flow_queries, network_links
+from flowctl.state.networks import flow_queries, network_links, socket_pauses
 
 _KEPT = timedelta(days=1)
 """Time for which expired confirmations are kept."""
@@ -42,9 +42,11 @@ class WorkerReports(Repository):
         self._write(confirmation, last_cancellation=confirmation.position, expires_at=until)
 
     @telemetry_writing
-    def report_plugs(self, process: Confirmation, outbound: Iterable[Plug]) -> None:
-        """Record that a worker uses these plugs for the calls that it receives from now on."""
-        self._write(process, plugs_checksum=_checksum(outbound))
+    def report_plugs(
+        self, process: Confirmation, outbound: Iterable[Plug], paused: Iterable[str] = ()
+    ) -> None:
+        """Record that a worker uses these plugs for the calls that it receives from now on, and knows these pauses."""
+        self._write(process, plugs_checksum=_checksum(outbound, paused))
 
     def _write(self, process: Confirmation, **values: Any) -> None:
         """Update the report of a process; its first one replaces that of the deployment's former process."""
@@ -97,7 +99,7 @@ class WorkerReports(Repository):
 
     @snapshot
     def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:
-        """Return those of these processors whose running workers have not read their present plugs.
+        """Return those of these processors whose running workers have not read their present plugs and pauses.
 
         A worker without a report has not read any plugs yet, and counts as up to date.
         """
@@ -107,6 +109,9 @@ class WorkerReports(Repository):
         outbound: dict[str, list[Plug]] = defaultdict(list)
         for plug in (*plugs, *network_links.from_network(self.database, network)):
             outbound[plug.spec.source.partition(".")[0]].append(plug)
+        paused: dict[str, list[str]] = defaultdict(list)
+        for socket in socket_pauses.paused_names(self.database, network):
+            paused[socket.partition(".")[0]].append(socket)
         workers = select(
             self.database,
             (WorkerRow.processor, WorkerRow.name, WorkerRow.pid),
@@ -118,7 +123,8 @@ class WorkerReports(Repository):
             processor
             for processor, worker, pid in workers
             if processor in processors
-            and reports.get((worker, pid)) not in (None, _checksum(outbound[processor]))
+            and reports.get((worker, pid))
+            not in (None, _checksum(outbound[processor], paused[processor]))
         }
         return sorted(late)
 
@@ -150,10 +156,10 @@ def _has_living_agent() -> Any:
     return WorkerRow.agent.in_(alive)
 
 
-def _checksum(plugs: Iterable[Plug]) -> int:
-    """Return a number that changes with the plugs; later releases must compute the same one."""
+def _checksum(plugs: Iterable[Plug], paused: Iterable[str]) -> int:
+    """Return a number that changes with the plugs and the paused sockets; later releases must compute the same one."""
     lines = (
         f"{plug.queue} {plug.spec.source} {plug.spec.kind} {plug.spec.route} {plug.spec.argument}"
         for plug in plugs
     )
-    return zlib.crc32("\n".join(sorted(lines)).encode())
+    return zlib.crc32("\n".join(sorted([*lines, *paused])).encode())

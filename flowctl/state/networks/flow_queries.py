@@ -38,9 +38,12 @@ from flowctl.state.db.tables import (
     columns,
 )
 from flowctl.state.networks.locks import locks
+from flowctl.state.networks.socket_pauses import IS_PAUSED
 
-_SOCKET = tuple(name for name in Socket.__struct_fields__ if name != "task")
+_SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
 _Key = tuple[str, str, str]
+_Own = tuple[SocketSpec, bool]
+"""A socket of a processor, and whether it is paused."""
 
 
 class _Place(Struct, frozen=True):
@@ -117,8 +120,8 @@ def sockets(database: Database, *where: Any) -> list[Socket]:
     """Return the sockets that match all conditions, with their tasks if known."""
     names = ("task", *_SOCKET)
     order = (SocketRow.network, SocketRow.name)
-    rows = select(database, columns(SocketRow, names), *where, order=order)
-    values = [dict(zip(names, row, strict=True)) for row in rows]
+    rows = select(database, [*columns(SocketRow, names), IS_PAUSED], *where, order=order)
+    values = [dict(zip((*names, "paused"), row, strict=True)) for row in rows]
     known = _tasks(database, {value["network"] for value in values})
     return [_socket(value, known) for value in values]
 
@@ -146,8 +149,12 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
     return sockets(database, *within(SocketRow, network=found.network, name=found.name))[0]
 
 
-def _with_sockets(bare: Processor, found: list[SocketSpec]) -> Processor:
-    return structs.replace(bare, spec=structs.replace(bare.spec, sockets=tuple(found)))
+def _with_sockets(bare: Processor, found: list[_Own]) -> Processor:
+    return structs.replace(
+        bare,
+        spec=structs.replace(bare.spec, sockets=tuple(own for own, _ in found)),
+        paused_sockets=tuple(f"{bare.name}.{own.name}" for own, is_paused in found if is_paused),
+    )
 
 
 def refuse_in_rollout(
@@ -179,15 +186,15 @@ def with_locks(database: Database, found: Topology) -> Topology:
 
 def _specs(
     database: Database, networks: set[str], names: set[str]
-) -> defaultdict[tuple[str, str], list[SocketSpec]]:
+) -> defaultdict[tuple[str, str], list[_Own]]:
     where = [SocketRow.network.in_(list(networks))]
     if len(names) == 1:
         where.append(SocketRow.processor.in_(list(names)))
-    fields = (SocketRow.network, SocketRow.processor, SocketRow.spec)
+    fields = (SocketRow.network, SocketRow.processor, SocketRow.spec, IS_PAUSED)
     rows = select(database, fields, *where, order=(SocketRow.name,))
-    found: defaultdict[tuple[str, str], list[SocketSpec]] = defaultdict(list)
-    for network, name, spec in rows:
-        found[network, name].append(spec)
+    found: defaultdict[tuple[str, str], list[_Own]] = defaultdict(list)
+    for network, name, spec, is_paused in rows:
+        found[network, name].append((spec, is_paused))
     return found
 
 

@@ -55,6 +55,7 @@ from flowctl.state.networks import (
     network_deletion,
     network_links,
     removal,
+    socket_pauses,
 )
 
 
@@ -326,6 +327,20 @@ class Flows(Repository):
             return present
         return self._change(present, "closed" if closed else "opened", closed=closed)
 
+    @writing
+    def pause_socket(self, network: str, name: str, *, paused: bool) -> Socket:
+        """Pause or resume one socket.
+
+        Raises:
+            NotFound: there is none of that name.
+        """
+        lock_desired_state(self.database)
+        present = flow_queries.socket(self.database, name, network)
+        if present.paused != paused:
+            socket_pauses.write_pause(self.database, present.network, present.name, paused=paused)
+            bump_revision(self.database, present.network)
+        return structs.replace(present, paused=paused)
+
     def _change(self, present: Processor, action: str, **values: Any) -> Processor:
         """Write columns of a processor, and the event of this change."""
         network, name = present.network, present.name
@@ -413,7 +428,7 @@ class Flows(Repository):
         """Return a processor after its row was written; `spec` has its sockets."""
         names = present.name, present.network
         found = find(self.database, Processor, ProcessorRow, "processor", *names)
-        return structs.replace(found, spec=spec)
+        return structs.replace(found, spec=spec, paused_sockets=present.paused_sockets)
 
     def _present(self, network: str, name: str, receipt: str | None) -> Processor:
         present = flow_queries.processor(self.database, name, network)

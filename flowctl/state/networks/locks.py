@@ -126,7 +126,7 @@ def _processors(changed: Difference) -> set[str]:
     """Return the processors that a difference concerns; for a plug those at both ends."""
     if changed.kind in {"processor", "requested", "gate"}:
         return {changed.name}
-    if changed.kind in {"socket", "code"}:
+    if changed.kind in {"socket", "code", "pause"}:
         return {_owner(changed.name)}
     if changed.kind == "lock":
         return {changed.name.removeprefix("processor/")}

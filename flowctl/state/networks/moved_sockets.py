@@ -15,7 +15,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, DroppedRow, FireRow, SlotRow, StreamValueRow
-from flowctl.state.networks import flow_queries, name_changes
+from flowctl.state.networks import flow_queries, name_changes, socket_pauses
 from flowctl.state.networks.apply_changes import carry_out
 from flowctl.text.formatting import plural
 
@@ -33,6 +33,8 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     homes = {name.partition(".")[0] for name in moved.values()}
     first = [change for change in changes.of("processor", "add") if change.name in homes]
     _prepare(database, changes, is_restored=as_of is not None)
+    removes = changes.of("socket", "remove")
+    paused = socket_pauses.paused_names(database, network) if removes else set()
     for change in first:
         carry_out(database, network, change)
     for old, new in moved.items():
@@ -41,7 +43,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
         if change not in first:
             carry_out(database, network, change)
     if changes.of("plug", "remove") or changes.of("socket", "remove"):
-        _record_others(database, changes, moved)
+        _record_others(database, changes, moved, paused)
     name_changes.confirm_names(database, network)
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
     if added:
@@ -80,12 +82,16 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
     insert_many(database, row, new)
 
 
-def _record_others(database: Database, changes: Changes, moved: dict[str, str]) -> None:
-    """Record the new names of plugs, and of sockets whose messages join those of another one."""
+def _record_others(
+    database: Database, changes: Changes, moved: dict[str, str], paused: set[str]
+) -> None:
+    """Record the new names of plugs, and of sockets whose messages join those of another one, with their pause."""
     network = changes.network
     for old, new in renames(changes, flow_queries.spec(database, network)).items():
         if old not in moved:
             name_changes.rename(database, f"{network}.{old}", f"{network}.{new}", merges=True)
+            if old in paused:
+                socket_pauses.write_pause(database, network, new, paused=True)
 
 
 def _move(database: Database, network: str, old: str, new: str) -> None:

@@ -260,6 +260,8 @@ def _change(text: str, words: Words) -> Meaning:
         amounts.add(value if equals else "")
         head, slash, tail = name.partition("/")
         names.append((kind_of(head), tail) if slash and is_kind(head) else ("", name))
+    if verb in ("pause", "resume") and any("." in name and not kind for kind, name in names):
+        names = [(kind or ("socket" if "." in name else "processor"), name) for kind, name in names]
     kinds = {kind for kind, _ in names if kind}
     if verb in words.shell and (kinds - words.verbs[verb] or len(kinds) > 1 or len(amounts) > 1):
         return Shell(_split(text))

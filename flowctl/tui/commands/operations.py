@@ -11,12 +11,12 @@ from typing import Any
 
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.flow import Processor, Socket
 from flowctl.recipe.changes.change_text import summary
 from flowctl.render.basics.lines import Line
 from flowctl.render.calls.call_tables import cancelled_call
 from flowctl.services import operations
-from flowctl.services.cluster import fleet, health
+from flowctl.services.cluster import fleet, health, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
 from flowctl.services.networks import versions
@@ -68,6 +68,10 @@ def _change(
 
 def _progress_message(control: Control, _target: Target, found: Processor) -> str:
     return f"{found.network}/{health.check_progress(control, found.network, found.name).sentence}"
+
+
+def _pause_message(control: Control, _target: Target, found: Socket) -> str:
+    return f"{found.network}/{socket_pauses.describe(control, found)}"
 
 
 def _scaled_message(_control: Control, target: Target, found: Processor) -> str:
@@ -135,6 +139,10 @@ def _has_requested_status(*statuses: str) -> Callable[[Target], bool]:
     return lambda target: str(target.document.get("requested_status", "")) in statuses
 
 
+def _is_paused(target: Target) -> bool:
+    return bool(target.document.get("paused"))
+
+
 def _waiting_warning(target: Target) -> str:
     ready = target.document.get("ready")
     return "" if ready is None else f"{plural(int(ready), 'message')} waiting"
@@ -159,6 +167,8 @@ CHANGES = (
     _change("processor.delete", "D", "delete the processor, its sockets and plugs", _deleted_message),
     _change("processor.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
     _change("processor.copy", "B", "copy with its settings, sockets and inner plugs", _copied_message, argument="name of the copy"),
+    _change("socket.pause", "P", "pause this task; the others of its processor continue", _pause_message, when=lambda target: not _is_paused(target)),
+    _change("socket.resume", "P", "resume: start its calls again", _pause_message, when=_is_paused),
     _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
     _change("plug.delete", "D", "delete the plug", _deleted_message),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),

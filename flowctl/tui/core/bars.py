@@ -62,9 +62,11 @@ _HINTED = {
     "graph.bottleneck": "bottleneck", "graph.past": "past", "graph.next": "next problem",
     "call.replay": "run again", "schedule.fire": "run now",
     "processor.resume": "resume", "agent.resume": "resume", "schedule.resume": "resume",
+    "socket.resume": "resume",
     "look.describe": "describe", "look.stats": "charts", "prompt.filter": "filter",
     "networks.versions": "versions", "processors.versions": "versions",
     "processor.pause": "pause", "schedule.pause": "pause", "agent.drain": "drain",
+    "socket.pause": "pause",
     "panel.enlarge": "enlarge", "text.wrap": "wrap", "text.copy": "copy", "beside": "split",
     "prompt.command": "command", "help": "help", "back": "back", "quit": "quit",
 }  # fmt: skip

@@ -42,6 +42,8 @@ _NEWER = frozenset(
         "version.restore",
         "graph.past",
         "socket.send",
+        "socket.pause",
+        "socket.resume",
         "look.failures",
         "graph.try",
         "draft.mark",

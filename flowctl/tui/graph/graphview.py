@@ -63,7 +63,9 @@ class GraphSnapshot:
     def socket(self, name: str) -> Target:
         """Return a socket of this network with its numbers."""
         numbers = self.reading.overlay.sockets.get(name)
-        return Target("socket", name, self.topology.network.name, _failures(numbers))
+        is_paused = any(own.paused for own in self.topology.sockets if own.name == name)
+        document = {"paused": is_paused, **_failures(numbers)}
+        return Target("socket", name, self.topology.network.name, document)
 
 
 def _failures(numbers: ProcessorLive | None) -> dict[str, int]:

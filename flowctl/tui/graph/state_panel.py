@@ -116,6 +116,11 @@ class Selected:
         return Note("◌", text, Tone.WAITING, "", [(view, "list them")])
 
     def _obstacles(self, processor: Processor) -> Iterator[Note]:
+        for name in processor.paused_sockets:
+            if self.target.name in (name, processor.name):
+                finding = findings.paused_socket(processor, name)
+                keys = self._keys(("socket.resume", "resume")) if self.target.name == name else []
+                yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
         for finding in findings.of_processor(processor)[:1]:
             if finding.is_failure:
                 keys = self._keys(("look.logs", "logs"), ("look.edit", "edit"))

@@ -73,6 +73,16 @@ def test_backlog_at_a_closed_gate_causes_no_scale_up(control, declare, fill):
     assert concurrency(control) == 3
 
 
+def test_backlog_of_a_paused_socket_causes_no_scale_up(control, declare, fill):
+    declare(parse={"concurrency": 0, "scale": SCALE})
+    control.store.flows.pause_socket("shop", "parse.rows", paused=True)
+    scaler = Autoscaler(control, FlowCache(control))
+    fill(25)
+    assert scaler.run() == 0
+    control.store.flows.pause_socket("shop", "parse.rows", paused=False)
+    assert scaler.run() == 1
+
+
 def test_rate_limited_backlog_needs_a_concurrency_of_one(control, declare, fill):
     declare(parse={"concurrency": 0, "scale": SCALE, "rate": Rate(calls=1)})
     scaler = Autoscaler(control, FlowCache(control))

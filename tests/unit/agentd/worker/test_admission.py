@@ -100,7 +100,35 @@ def test_a_possible_duplicate_starts_once_after_its_lookup(
     assert admission.admit([call, new("c2")], 0.0) == Decisions(lookups=[call])
     for _ in range(2):  # the committer repeats its steps after an outage
         assert admission.admit([call], 0.0) == Decisions()
-    assert executors.started == ["c2", "c1"]
+    assert executors.started == (["c1", "c2"] if flag == "redelivered" else ["c2", "c1"])
+
+
+def test_calls_behind_a_redelivered_one_start_when_it_turns_out_to_have_ended(
+    admission: Admission, executors: Executors
+) -> None:
+    returned, other = new("c1", redelivered=True), new("c3")
+    other.route = replace(other.route, socket=socket("parse.tick"))
+    admission.admit([returned, new("c2"), other], 0.0)
+    assert (executors.started, admission.has_work) == (["c3"], True)
+    returned.move(CallState.RELEASED)
+    admission.admit((), 0.0)
+    assert executors.started == ["c3", "c2"]
+
+
+def test_calls_of_a_paused_socket_leave_from_every_place(
+    admission: Admission, executors: Executors
+) -> None:
+    executors.room = 0
+    waiting, other, behind = new("c1"), new("c2"), new("c4")
+    other.route = replace(other.route, socket=socket("parse.tick"))
+    looked_up = new("c3", redelivered=True)
+    admission.admit([waiting, other, looked_up, behind], 0.0)
+    paused = structs.replace(waiting.route.socket, paused=True)
+    admission.assign(structs.replace(make_assignment(), sockets=(paused, other.route.socket)))
+    assert admission.withdraw_paused() == [waiting, behind]
+    executors.room = 5
+    assert admission.admit([looked_up], 0.0).stale == [looked_up]
+    assert executors.started == ["c2"]
 
 
 def test_a_value_for_an_argument_is_joined_if_the_task_has_it(admission: Admission) -> None:

@@ -1,0 +1,77 @@
+"""Pause and resume single sockets, while the others of their processors continue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.journal import Difference, Entry
+from flowctl.model.networks.flow import Socket
+from flowctl.model.states import Desired
+from flowctl.services import change_log, waiting
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+
+KIND = "pause"
+"""The kind of the differences in the change log."""
+
+
+def request(control: Control, socket: Socket, desired: Desired) -> Socket:
+    """Request that a socket is running or paused, and return it.
+
+    Raises:
+        Refused: another person locked its processor.
+    """
+    control.refuse_readonly()
+    control.may_write(Right.OPERATE, socket.network)
+    verb = "pause" if desired is Desired.PAUSED else "resume"
+    command = f"flowctl {verb} {socket.network}/{socket.name}"
+
+    def work() -> tuple[Socket, Entry | None]:
+        before = requested_status(control.store.flows.socket(socket.name, socket.network))
+        changed = write(control, socket.network, socket.name, desired)
+        if before is desired or control.author is None:
+            return changed, None
+        difference = Difference(kind=KIND, name=socket.name, before=before, after=desired)
+        return changed, change_log.entry_of(control, verb, command, socket.network, (difference,))
+
+    return control.store.journal.keep(work)
+
+
+def write(control: Control, network: str, name: str, desired: Desired) -> Socket:
+    """Pause or resume a socket, in the transaction that writes the entry of the change log."""
+    return control.store.flows.pause_socket(network, name, paused=desired is Desired.PAUSED)
+
+
+def requested_status(socket: Socket) -> Desired:
+    """Return whether a socket is to be running or paused."""
+    return Desired.PAUSED if socket.paused else Desired.RUNNING
+
+
+def describe(control: Control, socket: Socket) -> str:
+    """Return the state of a socket that was paused or resumed, in a sentence."""
+    if socket.paused:
+        waits = "its schedule and its calls wait" if socket.spec.schedule else "its calls wait"
+        return f"{socket.name} is paused: {waits}, running ones finish"
+    if reason := health.unserved_reason(control, socket.network, socket.processor):
+        return f"{socket.name} is resumed, but {reason}"
+    return f"{socket.name} is resumed"
+
+
+def await_workers(
+    control: Control, sockets: Sequence[Socket], timeout: float, on_change: Callable[[str], None]
+) -> str:
+    """Wait until the running workers of these sockets have read which ones are paused.
+
+    Raises:
+        TimedOut: the time is up.
+    """
+
+    def look() -> waiting.ConditionState:
+        for socket in sockets:
+            if control.store.worker_reports.with_old_plugs(socket.network, [socket.processor]):
+                sentence = f"the workers of {socket.processor} have not read the change yet"
+                return waiting.ConditionState(False, sentence)
+        return waiting.ConditionState(True, "all workers have read the change")
+
+    return waiting.until(look, control.clock, timeout=timeout, on_change=on_change)

@@ -1,0 +1,116 @@
+"""One task is paused while the others of its processor continue."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl import Flow
+from tests.cluster import Cluster, until
+
+RECIPE = """network: shop
+processors:
+  tasks:
+    concurrency: 1
+    source: &code
+      code: |
+        import os, time
+        def note(value):
+            with open(value["path"], "a") as ledger: ledger.write(f"{value['n']}\\n")
+            time.sleep(value.get("sleep", 0))
+            while os.path.exists(value.get("while", "")): time.sleep(0.01)
+            return value
+        def many(values): return [note(value) for value in values]
+        def echo(value): return value
+    sockets:
+      plain: note
+      limited: {task: note, limit: {concurrency: 1, name: bank}}
+      partner: {task: echo, limit: {concurrency: 1, name: bank}}
+      batched: {task: many, batch: {size: 4, wait: 50ms}}
+      mail: echo
+  sleepy:
+    idle_after: 1s
+    source: *code
+    sockets: {limited: {task: note, limit: {concurrency: 1}}, mail: echo}
+"""
+COUNT = 200
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    made = Cluster(tmp_path_factory.mktemp("paused"))
+    try:
+        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+        yield made
+    finally:
+        made.stop()
+
+
+@pytest.fixture
+def flow(cluster: Cluster) -> Iterator[Flow]:
+    with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
+        yield opened
+
+
+def numbers(ledger: Path) -> list[int]:
+    return list(map(int, ledger.read_text().split())) if ledger.exists() else []
+
+
+@pytest.mark.parametrize("task", ["plain", "limited", "batched"])
+def test_calls_that_the_worker_has_wait_and_then_run_in_order(
+    cluster: Cluster, flow: Flow, tmp_path: Path, task: str
+) -> None:
+    ledger, barrier = tmp_path / "ledger", tmp_path / "barrier"
+    barrier.touch()
+    values = [{"path": str(ledger), "n": n} for n in range(COUNT)]
+    values[99]["while"] = str(barrier)
+    getattr(flow.tasks, task).send_many(values)
+    until(lambda: 99 in numbers(ledger), "a call runs")
+    cluster.flowctl("pause", f"tasks.{task}", "--wait")
+    barrier.unlink()
+    for other in (flow.tasks.mail, flow.tasks.partner):
+        assert [other(n, timeout=60) for n in range(10)] == list(range(10))
+    assert len(numbers(ledger)) < 104  # the rest of a running batch
+    cluster.flowctl("resume", f"tasks.{task}")
+    until(lambda: len(numbers(ledger)) >= COUNT, "all calls have run")
+    assert numbers(ledger) == list(range(COUNT))
+
+
+def test_a_step_of_a_canvas_waits_and_all_views_name_the_pause(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    value = {"path": str(tmp_path / "ledger"), "n": 1}
+    assert "tasks.plain is paused" in cluster.flowctl("pause", "socket", "tasks.plain", "--wait")
+    pending = (flow.tasks.mail.s(value) | flow.tasks.plain.s()).send()
+    reason = "tasks.plain is paused on request"
+    until(lambda: reason in cluster.flowctl("ls", "queues"), "the step waits")
+    for words in (["status"], ["why", "tasks"], ["show", "socket", "tasks.plain"]):
+        assert reason in cluster.invoke(*words).stdout, words
+    called = cluster.invoke("call", "tasks.plain", json.dumps(value), "--timeout", "1s")
+    assert reason in called.stderr
+    assert "still paused: tasks.plain" in cluster.flowctl("resume", "tasks")
+    assert "flowctl resume shop/tasks.plain" in cluster.invoke("resume", "plain").stderr
+    assert numbers(tmp_path / "ledger") == []
+    cluster.flowctl("resume", "socket/tasks.plain")
+    assert pending.result(timeout=60) == value
+
+
+def test_the_worker_becomes_idle_and_returns_for_the_held_calls(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    ledger, barrier = tmp_path / "ledger", tmp_path / "barrier"
+    barrier.touch()
+    flow.sleepy.limited.send_many(
+        [{"path": str(ledger), "n": n, "while": str(barrier)} for n in range(3)]
+    )
+    until(lambda: "2 calls" in cluster.invoke("why", "sleepy").stdout, "two calls are held")
+    cluster.flowctl("pause", "sleepy.limited", "--wait")
+    barrier.unlink()
+    with cluster.control() as control:
+        until(lambda: not control.store.fleet.workers("shop", "sleepy")[0].pid, "it is idle")
+    assert numbers(ledger) == [0]
+    cluster.flowctl("resume", "sleepy.limited")
+    until(lambda: numbers(ledger) == [0, 1, 2], "the held calls have run")
