@@ -11,7 +11,7 @@ import pytest
 from flowctl import Flow
 from tests.cluster import Cluster, until
 
-RECIPE = """network: shop
+RECIPE = """network: paused
 processors:
   tasks:
     concurrency: 1
@@ -31,17 +31,27 @@ processors:
       partner: {task: echo, limit: {concurrency: 1, name: bank}}
       batched: {task: many, batch: {size: 4, wait: 50ms}}
       mail: echo
+      order: echo
+      narrow: echo
   sleepy:
     idle_after: 1s
     source: *code
     sockets: {limited: {task: note, limit: {concurrency: 1}}, mail: echo}
+plugs:
+  - {from: tasks.order, to: tasks.narrow, queue: {max_length: 5}}
 """
 COUNT = 200
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("paused"))
+@pytest.fixture(scope="module", params=["embedded", "servers"])
+def cluster(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
+    state = broker = ""
+    if request.param == "servers":
+        state = request.getfixturevalue("postgres_module_url")
+        broker = request.getfixturevalue("shared_rabbit").url
+    made = Cluster(tmp_path_factory.mktemp("paused"), state=state, broker=broker)
     try:
         made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
         yield made
@@ -51,7 +61,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def flow(cluster: Cluster) -> Iterator[Flow]:
-    with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
+    with Flow("paused", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
         yield opened
 
 
@@ -83,7 +93,8 @@ def test_a_step_of_a_canvas_waits_and_all_views_name_the_pause(
     cluster: Cluster, flow: Flow, tmp_path: Path
 ) -> None:
     value = {"path": str(tmp_path / "ledger"), "n": 1}
-    assert "tasks.plain is paused" in cluster.flowctl("pause", "socket", "tasks.plain", "--wait")
+    paused = cluster.invoke("pause", "socket", "tasks.plain", "--wait")
+    assert "tasks.plain is paused" in paused.stderr
     pending = (flow.tasks.mail.s(value) | flow.tasks.plain.s()).send()
     reason = "tasks.plain is paused on request"
     until(lambda: reason in cluster.flowctl("ls", "queues"), "the step waits")
@@ -91,11 +102,22 @@ def test_a_step_of_a_canvas_waits_and_all_views_name_the_pause(
         assert reason in cluster.invoke(*words).stdout, words
     called = cluster.invoke("call", "tasks.plain", json.dumps(value), "--timeout", "1s")
     assert reason in called.stderr
-    assert "still paused: tasks.plain" in cluster.flowctl("resume", "tasks")
-    assert "flowctl resume shop/tasks.plain" in cluster.invoke("resume", "plain").stderr
+    assert "still paused: tasks.plain" in cluster.invoke("resume", "tasks").stderr
+    assert "flowctl resume paused/tasks.plain" in cluster.invoke("resume", "plain").stderr
     assert numbers(tmp_path / "ledger") == []
     cluster.flowctl("resume", "socket/tasks.plain")
     assert pending.result(timeout=60) == value
+
+
+def test_calls_that_wait_for_its_full_queue_hold_back_no_other_task(
+    cluster: Cluster, flow: Flow
+) -> None:
+    cluster.flowctl("pause", "tasks.narrow", "--wait")
+    flow.tasks.order.send_many(range(2000))
+    until(lambda: "is full" in cluster.flowctl("ls", "queues"), "the queue is full")
+    assert [flow.tasks.mail(n, timeout=20) for n in range(20)] == list(range(20))
+    cluster.flowctl("queue", "purge", "tasks.order", "-y")
+    cluster.flowctl("resume", "tasks.narrow")
 
 
 def test_the_worker_becomes_idle_and_returns_for_the_held_calls(
@@ -110,7 +132,7 @@ def test_the_worker_becomes_idle_and_returns_for_the_held_calls(
     cluster.flowctl("pause", "sleepy.limited", "--wait")
     barrier.unlink()
     with cluster.control() as control:
-        until(lambda: not control.store.fleet.workers("shop", "sleepy")[0].pid, "it is idle")
+        until(lambda: not control.store.fleet.workers("paused", "sleepy")[0].pid, "it is idle")
     assert numbers(ledger) == [0]
     cluster.flowctl("resume", "sleepy.limited")
     until(lambda: numbers(ledger) == [0, 1, 2], "the held calls have run")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg2
 import pytest
 from msgspec import structs
 
@@ -14,7 +15,7 @@ from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import change_log
-from flowctl.services.cluster import fleet, processors
+from flowctl.services.cluster import fleet, processors, socket_pauses
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import undo
 from tests import stores
@@ -28,6 +29,7 @@ CHANGES = {
     f"UPDATE processor SET closed = TRUE {PARSE}": "processor/parse",
     f"UPDATE processor SET spec = jsonb_set(spec::jsonb, '{{cpus}}', '7')::text {PARSE}": "processor/parse",
     "UPDATE deployment SET requested_status = 'stopped'": "deployment/parse@h1",
+    "INSERT INTO counter SELECT 'paused/' || id, 1 FROM socket WHERE name = 'parse.rows'": "socket/parse.rows",
     "UPDATE worker SET doomed = 7": "worker/w1",
     "UPDATE agent SET requested_status = 'paused'": "agent/h1",
     "DELETE FROM node": "agent/h1",
@@ -114,6 +116,23 @@ def test_changes_by_daemons_and_the_owner_are_not_recorded(team: Team) -> None:
     for name in ("history_scheduler", OWNER):
         team.sql(name, scale)
     assert not journal_entries(team)
+
+
+def test_an_operator_pauses_and_undoes_with_one_entry_each(team: Team, operator: Control) -> None:
+    socket = operator.store.flows.socket("parse.rows", "shop")
+    assert socket_pauses.request(operator, socket, Desired.PAUSED).paused
+    undo.undo(operator)
+    assert [entry.action for entry in journal_entries(team)] == ["undo", "pause"]
+    assert not operator.store.flows.socket("parse.rows", "shop").paused
+
+
+def test_an_operator_adds_and_deletes_no_other_counters(team: Team) -> None:
+    for name in ("other", "sends/a/b", "paused/unknown"):
+        with pytest.raises(psycopg2.errors.InsufficientPrivilege, match="row-level security"):
+            team.sql("history_operator", f"INSERT INTO counter VALUES ('{name}', 1)")
+    revision = team.owner.revision()
+    team.sql("history_operator", "DELETE FROM counter WHERE name = 'revision'")
+    assert team.owner.revision() == revision
 
 
 def test_sql_changes_can_be_undone(team: Team, operator: Control) -> None:

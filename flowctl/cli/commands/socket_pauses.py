@@ -22,7 +22,7 @@ def socket_address(control: Control, verb: str, word: str) -> str:
     """Return the address of the socket that a word names; empty if it may name a processor.
 
     Raises:
-        NotFound: it is the name of a task without its processor.
+        NotFound: it is the name of a task without its processor, or the name that Celery has for one.
     """
     head, slash, rest = word.partition("/")
     # `tasks/price` is a processor of the network `tasks`.
@@ -32,17 +32,18 @@ def socket_address(control: Control, verb: str, word: str) -> str:
         and head not in [own.name for own in control.store.flows.networks()]
     ):
         return rest
-    if "." in word:
-        return word
     try:
-        processors.find(control, word)
+        (sockets.find if "." in word else processors.find)(control, word)
     except NotFound as error:
         network, name = split(control, word)
-        for socket in control.store.flows.sockets(network):
-            if socket.spec.name == name:
-                remedy = f"for the task: flowctl {verb} {socket.network}/{socket.name}"
-                raise NotFound("processor", name, remedy=remedy) from error
-    return ""
+        if meant := [
+            f"{socket.network}/{socket.name}"
+            for socket in control.store.flows.sockets(network)
+            if name in (socket.spec.name, socket.spec.task)
+        ]:
+            remedy = f"for the task: flowctl {verb} {' '.join(meant)}"
+            raise NotFound(error.kind, name, remedy=remedy) from error
+    return word if "." in word else ""
 
 
 def request_socket(session: Session, control: Control, verb: str, address: str) -> Socket:

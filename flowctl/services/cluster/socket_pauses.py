@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import Desired
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services import change_log, waiting
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.text.formatting import first_of
 
 KIND = "pause"
 """The kind of the differences in the change log."""
@@ -52,10 +54,22 @@ def describe(control: Control, socket: Socket) -> str:
     """Return the state of a socket that was paused or resumed, in a sentence."""
     if socket.paused:
         waits = "its schedule and its calls wait" if socket.spec.schedule else "its calls wait"
-        return f"{socket.name} is paused: {waits}, running ones finish"
+        sentence = f"{socket.name} is paused: {waits}, running ones finish"
+        return "; ".join([sentence, *_other_ways(control, socket)])
     if reason := health.unserved_reason(control, socket.network, socket.processor):
         return f"{socket.name} is resumed, but {reason}"
     return f"{socket.name} is resumed"
+
+
+def _other_ways(control: Control, socket: Socket) -> Iterator[str]:
+    """Yield where the function of a paused socket can still run."""
+    others = [own for own in control.store.flows.sockets(socket.network) if not own.paused]
+    near = [own for own in others if own.processor == socket.processor]
+    if same := [own.name for own in near if own.spec.task and own.spec.task == socket.spec.task]:
+        yield f"its function still runs in {first_of(same)}"
+    general = [own for own in others if own.spec.task == OTHER_TASKS and own not in near]
+    if general and any(own.spec.task == OTHER_TASKS for own in near):
+        yield f"if sent to another queue, it still runs in {first_of([own.name for own in general])}"
 
 
 def await_workers(

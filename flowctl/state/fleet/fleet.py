@@ -69,7 +69,9 @@ from flowctl.state.fleet.assignments import assignments
 from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_reports import forget_reports
 from flowctl.state.networks import agent_requests
+from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle
+from flowctl.state.networks.socket_pauses import IS_PAUSED
 from flowctl.text.formatting import plural
 
 S = TypeVar("S", bound=Struct)
@@ -78,10 +80,13 @@ S = TypeVar("S", bound=Struct)
 class KnownRows(Generic[S]):
     """The values of all rows of a table; an unchanged row gives the same object again. Thread-safe."""
 
-    def __init__(self, struct: type[S], table: Any, *order: Any) -> None:
+    def __init__(
+        self, struct: type[S], table: Any, *order: Any, derived: Sequence[Any] = ()
+    ) -> None:
         self._struct, self._table, self._order = struct, table, order
-        self._names = tuple(name for name in struct.__struct_fields__ if name in table._meta.fields)  # noqa: SLF001
-        self._fields: Sequence[Any] = columns(table, self._names)
+        stored = tuple(name for name in struct.__struct_fields__ if name in table._meta.fields)  # noqa: SLF001
+        self._fields: Sequence[Any] = [*columns(table, stored), *derived]
+        self._names = tuple(field.name for field in self._fields)
         self._known: dict[tuple[Any, ...], S] = {}
 
     def read(self, database: Database) -> list[S]:
@@ -105,6 +110,7 @@ class _OwnedSocket(Struct, frozen=True):
     network: str
     processor: str
     spec: SocketSpec
+    paused: bool
 
 
 class KnownProcessors:
@@ -112,7 +118,7 @@ class KnownProcessors:
 
     def __init__(self) -> None:
         self._bare = KnownRows(Processor, ProcessorRow, ProcessorRow.network, ProcessorRow.name)
-        self._sockets = KnownRows(_OwnedSocket, SocketRow, SocketRow.name)
+        self._sockets = KnownRows(_OwnedSocket, SocketRow, SocketRow.name, derived=[IS_PAUSED])
         self._last: tuple[list[Processor], list[_OwnedSocket], tuple[Processor, ...]] = [], [], ()
 
     def read(self, database: Database) -> tuple[Processor, ...]:
@@ -120,15 +126,10 @@ class KnownProcessors:
         bare, sockets, last = self._bare.read(database), self._sockets.read(database), self._last
         if (bare, sockets) == last[:2]:
             return last[2]
-        specs: dict[tuple[str, str], list[SocketSpec]] = defaultdict(list)
+        own: dict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
         for socket in sockets:
-            specs[socket.network, socket.processor].append(socket.spec)
-        whole = tuple(
-            structs.replace(
-                row, spec=structs.replace(row.spec, sockets=tuple(specs[row.network, row.name]))
-            )
-            for row in bare
-        )
+            own[socket.network, socket.processor].append((socket.spec, socket.paused))
+        whole = tuple(with_sockets(row, own[row.network, row.name]) for row in bare)
         self._last = bare, sockets, whole
         return whole
 

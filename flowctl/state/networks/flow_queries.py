@@ -42,7 +42,7 @@ from flowctl.state.networks.socket_pauses import IS_PAUSED
 
 _SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
 _Key = tuple[str, str, str]
-_Own = tuple[SocketSpec, bool]
+OwnSocket = tuple[SocketSpec, bool]
 """A socket of a processor, and whether it is paused."""
 
 
@@ -101,7 +101,7 @@ def processors(database: Database, *where: Any) -> list[Processor]:
     order = (ProcessorRow.network, ProcessorRow.name)
     bare = load(database, Processor, ProcessorRow, *where, order=order)
     specs = _specs(database, {row.network for row in bare}, {row.name for row in bare})
-    return [_with_sockets(row, specs[row.network, row.name]) for row in bare]
+    return [with_sockets(row, specs[row.network, row.name]) for row in bare]
 
 
 def processor(database: Database, name: str, network: str = "") -> Processor:
@@ -113,7 +113,7 @@ def processor(database: Database, name: str, network: str = "") -> Processor:
     """
     bare = find(database, Processor, ProcessorRow, "processor", name, network)
     specs = _specs(database, {bare.network}, {bare.name})
-    return _with_sockets(bare, specs[bare.network, bare.name])
+    return with_sockets(bare, specs[bare.network, bare.name])
 
 
 def sockets(database: Database, *where: Any) -> list[Socket]:
@@ -149,7 +149,8 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
     return sockets(database, *within(SocketRow, network=found.network, name=found.name))[0]
 
 
-def _with_sockets(bare: Processor, found: list[_Own]) -> Processor:
+def with_sockets(bare: Processor, found: list[OwnSocket]) -> Processor:
+    """Return a processor with its sockets and their pauses."""
     return structs.replace(
         bare,
         spec=structs.replace(bare.spec, sockets=tuple(own for own, _ in found)),
@@ -186,13 +187,13 @@ def with_locks(database: Database, found: Topology) -> Topology:
 
 def _specs(
     database: Database, networks: set[str], names: set[str]
-) -> defaultdict[tuple[str, str], list[_Own]]:
+) -> defaultdict[tuple[str, str], list[OwnSocket]]:
     where = [SocketRow.network.in_(list(networks))]
     if len(names) == 1:
         where.append(SocketRow.processor.in_(list(names)))
     fields = (SocketRow.network, SocketRow.processor, SocketRow.spec, IS_PAUSED)
     rows = select(database, fields, *where, order=(SocketRow.name,))
-    found: defaultdict[tuple[str, str], list[_Own]] = defaultdict(list)
+    found: defaultdict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
     for network, name, spec, is_paused in rows:
         found[network, name].append((spec, is_paused))
     return found

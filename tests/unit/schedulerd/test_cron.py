@@ -74,6 +74,17 @@ def test_paused_schedule_neither_fires_nor_catches_up(control, clock, declare, c
 
 
 @pytest.mark.usefixtures("queue")
+def test_a_paused_socket_does_not_fire_and_catches_up_once(control, clock, declare, cron):
+    declare(parse={"sockets": tick(every=10)})
+    cron.fire(clock.now())
+    control.store.flows.pause_socket("shop", "parse.tick", paused=True)
+    clock.pass_(95)
+    assert cron.fire(clock.now()) == 0
+    control.store.flows.pause_socket("shop", "parse.tick", paused=False)
+    assert cron.fire(clock.now()) == 1
+
+
+@pytest.mark.usefixtures("queue")
 def test_processors_that_do_not_run_do_not_fire_and_catch_up_once(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=10)})
     cron.fire(clock.now())

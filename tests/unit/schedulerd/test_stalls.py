@@ -157,6 +157,33 @@ def test_a_call_is_judged_by_its_task_and_by_what_waits(
     assert site.seconds_to_alert(1500) == expected
 
 
+@pytest.mark.parametrize("is_held", [False, True])
+def test_the_backlog_of_a_paused_task_is_no_stall(open_site: Open, is_held: bool) -> None:
+    site = open_site(
+        sockets=(SocketSpec(name="rows", task="rows", limit=PartitionLimit(concurrency=1)),)
+    )
+    flows = site.control.store.flows
+    if is_held:
+        site.hold(HoldReason.FAIR)
+    else:
+        site.depth = Depth(ready=50)
+    flows.pause_socket("shop", "parse.rows", paused=True)
+    assert site.seconds_to_alert(1000) is None
+    assert why(site.control, "parse")[1][0].text == "parse.rows is paused on request"
+    flows.pause_socket("shop", "parse.rows", paused=False)
+    assert site.seconds_to_alert(HOUR) is not None
+
+
+def test_the_alert_about_a_deep_queue_names_the_pause(open_site: Open) -> None:
+    site = open_site()
+    site.current()
+    site.control.store.flows.pause_socket("shop", "parse.rows", paused=True)
+    site.depth = Depth(ready=20_000)
+    site.seconds_to_alert(120)
+    (deep,) = (alert for alert in alerts.list_alerts(site.control) if alert.rule == "queue-deep")
+    assert "parse.rows is paused on request" in deep.sentence
+
+
 def test_a_long_call_has_more_time_while_others_end(open_site: Open) -> None:
     site = open_site()
     site.has_run(0.2)
