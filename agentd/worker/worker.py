@@ -31,6 +31,7 @@ from agentd.worker.executors.executor_setup import (
     value_folder,
 )
 from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
@@ -46,7 +47,6 @@ from agentd.worker.intake.partition_demand import (
 )
 from agentd.worker.intake.socket_changes import has_lost_socket, has_new_partitioned_task, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
-from agentd.worker.pauses import withdraw_paused
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
