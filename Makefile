@@ -13,19 +13,19 @@ SUBMAKE = $(MAKE) --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference simulate chaos faults screens versions clean
-.PHONY: .quick-servers .oldest-tests .slow-tests
+.PHONY: .quick-servers .oldest-tests .hosts-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:[^#]*## /\t/' | expand -t 14
 
 # With bytecode: the programs are then run outside of make, where Python may be unable to write it.
-$(VENV)/.installed: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
+$(VENV)/.installed: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init__.py
 	@bash .ci/venv $(VENV) '.[postgres,uv]' --compile-bytecode
 	@$(PY) -m compileall -q flowctl agentd schedulerd
 	@touch $@
 
-$(VENV)/.installed-dev: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
+$(VENV)/.installed-dev: pyproject.toml .ci/venv flowctl/versions.txt flowctl/__init__.py
 	@bash .ci/venv $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.installed
 
@@ -68,16 +68,23 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/mypy
 
 PART := slow oldest
+PARALLEL_PARTS = $(filter-out oldest hosts,$(PART))
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
-	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
+	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
 
 OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)
 .oldest-tests: $(VENV)-lowest/.installed
 	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit $(OLDEST_COCKPIT)
 
+# In one process, because these tests measure times.
+.hosts-tests:
+	@sh .ci/servers hosts
+	$(PY) -m tests.bare_hosts.downloads
+	$(PY) -m pytest -v -s tests/bare_hosts
+
 .slow-tests:
 	@sh .ci/servers slow || true
-	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(filter-out oldest,$(PART)))
+	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS))
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.
@@ -121,11 +128,11 @@ screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py tests/tui/test_tui_versions.py
 	$(PY) -m tests.screens
 
-versions:  ## Update the package versions in .ci; run the tests before you commit them
+versions:  ## Update the tested versions of packages; run the tests before you commit them
 	@VERSIONS=new bash .ci/venv $(VENV) '.[dev]'
-	@$(BIN)/uv pip freeze -q --python $(PY) --exclude-editable | grep -vE '^(pip|setuptools|uv)==' > .ci/versions.txt
+	@$(BIN)/uv pip freeze -q --python $(PY) --exclude-editable | grep -vE '^(pip|setuptools)==' > flowctl/versions.txt
 	@printf 'openapi-python-client\nschemathesis\n' | $(BIN)/uv pip compile -q --upgrade --no-header --no-annotate - -o .ci/api-tools.txt
-	@git --no-pager diff --stat -- .ci
+	@git --no-pager diff --stat -- .ci flowctl/versions.txt
 
 format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff format .

@@ -61,6 +61,7 @@ class AssignmentWatcher:
         drop: Callable[[Sequence[str], int, bool], None],
         on_error: Callable[[str], None],
         *,
+        release: str = "",
         is_notified: bool = False,
         prepare: Callable[[Assignment], None] | None = None,
     ) -> None:
@@ -73,12 +74,14 @@ class AssignmentWatcher:
         """When all cancellations were read; first a random time, so that workers do not read them together."""
         self._confirmation = Confirmation(
             worker=identity.worker, pid=os.getpid(), network=identity.network,
-            deployment=identity.deployment, position=0,
+            deployment=identity.deployment, position=0, release=release,
         )  # fmt: skip
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
         self._on_error = on_error
         self._backups = BackupReporter(control, identity)
+        self.on_check: Callable[[Assignment | None], None] = lambda _assignment: None
+        """Called in this thread at each check, and before an assignment is reported."""
         self._revision = -1
         self._listed = 0.0
         self._renewed = 0.0
@@ -122,6 +125,7 @@ class AssignmentWatcher:
             self._renew()
             self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
             self._follow()
+            self.on_check(self._last)
             self._save_tasks()
         except Unavailable as error:
             self._report(str(error))
@@ -196,6 +200,7 @@ class AssignmentWatcher:
             return
         prepared, self._prepared = self._prepared, None
         assignment = prepared[1] if prepared and prepared[0] == revision else self._read()
+        self.on_check(assignment)
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
         if assignment is not None and not self._provide(assignment):

@@ -31,6 +31,7 @@ from agentd.worker.executors.executor_setup import (
     value_folder,
 )
 from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.older_marker import OlderMarker
 from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer
@@ -51,6 +52,7 @@ from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
+from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -110,6 +112,7 @@ class Worker:
         self._consumer = self._make_consumer(control)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
+        self._watcher.on_check = OlderMarker(control, self._identity).follow
         self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._committer = self._make_committer(control)
         self._values = ValueTransfers(
@@ -137,6 +140,7 @@ class Worker:
             assign=posting(self._assign),
             drop=posting(self._drop),
             on_error=posting(partial(self._set_error, "watcher")),
+            release=__version__,
             is_notified=self._wakeup.is_connected,
             prepare=posting(self._set_up_executors),
         )

@@ -44,7 +44,10 @@ if TYPE_CHECKING:
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
+    from flowctl.state.fleet.hosts import Hosts
+    from flowctl.state.fleet.schedulers import Schedulers
     from flowctl.state.fleet.scheduling import Scheduling
+    from flowctl.state.fleet.upgrades import Upgrades
     from flowctl.state.fleet.worker_reports import WorkerReports
     from flowctl.state.networks.flows import Flows
     from flowctl.state.networks.journal import Journal
@@ -187,9 +190,15 @@ class Store:
     rollouts: Rollouts = _repository("networks.rollouts", "Rollouts")
     """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
-    """Hosts, agents, deployments, workers."""
+    """Nodes, agents, deployments, workers."""
+    upgrades: Upgrades = _repository("fleet.upgrades", "Upgrades")
+    """The processes of the previous release."""
+    hosts: Hosts = _repository("fleet.hosts", "Hosts")
+    """The hosts of `flowctl host`, with their SSH addresses."""
+    schedulers: Schedulers = _repository("fleet.schedulers", "Schedulers")
+    """The leading scheduler and the standbys."""
     worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")
-    """The cancellations and plugs that each worker has read."""
+    """The cancellations and plugs that each worker has read, and its release."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
     queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")
@@ -266,6 +275,10 @@ class Store:
         """
         return self._schema.migrate()
 
+    def check_migratable(self) -> None:
+        """Raise `Refused` while daemons or workers run that could not use the migrated database."""
+        self._schema.refuse_old_processes()
+
     def schema(self) -> tuple[int, int]:
         """Return the present schema version (0: none) and the required one."""
         try:
@@ -298,6 +311,23 @@ class Store:
         except SchemaMismatch as error:
             if error.found < error.required or not self._schema.is_compatible():
                 raise
+
+    def check_for_sender(self) -> None:
+        """Check the schema version for a sender, which also works with that of 0.5.0.
+
+        Raises:
+            SchemaMismatch: the schema is older than that, or a later migration excludes this program.
+        """
+        try:
+            self.check_compatible()
+        except SchemaMismatch as error:
+            if not self._schema.accept_older(error.found):
+                raise
+
+    @property
+    def is_older(self) -> bool:
+        """Whether `check_for_sender` has found the schema of 0.5.0, and no query since then a newer one."""
+        return self._schema.database.is_older
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""

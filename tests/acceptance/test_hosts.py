@@ -8,10 +8,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
+from flowctl import __version__
+from flowctl.services.hosts import host_keys
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import sshd
@@ -84,13 +88,40 @@ def changed_flowctl(folder: Path, file: str, addition: str) -> Path:
     return folder
 
 
-def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.CompletedProcess[str]:
+def upgrade(
+    cluster: Cluster, checkout: Path, host: str, command: str = "upgrade"
+) -> subprocess.CompletedProcess[str]:
     """Upgrade a host to the version in a checkout."""
     return subprocess.run(
-        [sys.executable, "-m", "flowctl", "host", "upgrade", host, "-o", "json"],
+        [sys.executable, "-m", "flowctl", "host", command, host, "-o", "json"],
         cwd=checkout, env=cluster.env | {"PYTHONPATH": ""},
         capture_output=True, text=True, timeout=TIMEOUT * 2, check=False,
     )  # fmt: skip
+
+
+def check_colleague(cluster: Cluster, server: SshServer, tmp_path: Path) -> None:
+    """Check a user with another machine, and with other URLs for the same servers, as through a tunnel."""
+    state = cluster.env["FLOWCTL_STATE"].replace("@127.0.0.1", "@localhost")
+    assert state != cluster.env["FLOWCTL_STATE"]
+    own = {"FLOWCTL_HOME": str(tmp_path / "colleague"), "FLOWCTL_STATE": state, "PYTHONPATH": ""}
+    order = (tmp_path / "there/order.json").read_text()
+
+    def run(*words: str) -> dict[str, str]:
+        done = subprocess.run(
+            [sys.executable, "-m", "flowctl", "host", *words, "-o", "json"],
+            cwd=tmp_path / "new", env=cluster.env | own,
+            capture_output=True, text=True, timeout=TIMEOUT, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, done.stderr
+        (item,) = json.loads(done.stdout)["items"]
+        return dict(item)
+
+    assert run("status", "@place=far", "--key", str(server.key))["scheduler"] in (
+        "leader",
+        "standby",
+    )
+    assert run("upgrade", "@all")["done"] == "unchanged"
+    assert (tmp_path / "there/order.json").read_text() == order
 
 
 def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
@@ -112,6 +143,13 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert (place / "order.json").stat().st_mode & 0o777 == 0o600
     assert PASSWORD not in str(processes_of(place))
 
+    on_the_host = subprocess.run(
+        [place / "current/bin/flowctl", "ls", "agents", "-o", "name"],
+        env={"HOME": str(tmp_path), "PYTHONPATH": str(server.folder / "packages")},
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert here["agent"] in on_the_host.stdout, on_the_host.stderr
+
     (tmp_path / "far.yaml").write_text(RECIPE)
     cluster.flowctl("apply", str(tmp_path / "far.yaml"))
     # The host has got the key that decrypts it.
@@ -124,6 +162,12 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     (again,) = cluster.json("host", "install", name)["items"]  # type: ignore[index]
     assert (again["done"], again["release"]) == ("unchanged", here["release"])
 
+    # The machine of a colleague has no key for secrets, and gets it for new hosts from this one.
+    with cluster.control() as control, patch.dict(os.environ, server.environment):
+        colleague = replace(control.settings, secret_keys=tmp_path / "none")
+        keys = host_keys.gather(replace(control, settings=colleague), print)
+    assert keys == (cluster.settings.secret_keys.read_text(), True)
+
     # A version whose agent cannot start is replaced by the earlier one; the worker keeps running.
     broken = changed_flowctl(
         tmp_path / "broken", "agentd/daemon.py", "raise SystemExit('no luck')\n"
@@ -135,10 +179,13 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert returned["release"] == here["release"]
     assert "returned to the earlier version" in returned["said"]
     assert (place / "current").resolve().name == here["release"]
+    failed = upgrade(cluster, broken, name, "install")
+    assert "error: the change was taken back" in failed.stderr
+    assert (place / "current").resolve().name == here["release"]
     assert cluster.flowctl("-n", "far", "call", "sum.up", "2") == "1002\n"
     os.kill(worker.pid, 0)
 
-    # A new version restarts the agent; the worker of the old one continues.
+    # A new version restarts the agent; then it replaces the worker.
     renewed = upgrade(
         cluster, changed_flowctl(tmp_path / "new", "flowctl/clock.py", "# renewed\n"), name
     )
@@ -152,10 +199,14 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
         (after,) = control.store.fleet.agents()
         assert (after.slots, after.labels) == (3, {"place": "far"})
         assert after.pid != agent.pid
-        os.kill(worker.pid, 0)
+        assert control.store.fleet.workers()[0].pid not in (0, worker.pid)
     assert cluster.flowctl("-n", "far", "call", "sum.up", "1") == "1001\n"
+    (serving,) = cluster.json("ls", "workers")["items"]  # type: ignore[index]
+    assert serving["release"] == __version__
     (shown,) = cluster.json("host", "status")["items"]  # type: ignore[index]
     assert (shown["done"], shown["status"]) == ("runs", "running")
+
+    check_colleague(cluster, server, tmp_path)
 
     # What somebody else put there stays; of ours nothing does.
     (place / "notes.txt").write_text("mine")

@@ -12,8 +12,11 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
+from flowctl import __version__
+from flowctl.errors import SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
@@ -287,14 +290,14 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
     old(f"store.accounts.add({account}, 'secret')")
     agent_url = f"postgresql://mixed_agent@{url.partition('@')[2]}"
     with closing(open_store(agent_url)) as agent, closing(open_store(url)) as owner:
-        stores.beat(agent, "h1", version=PREVIOUS.version)
+        worker = PreviousStore(interpreter, agent_url)
+        worker(f"store.fleet.beat(beat('h1', '{PREVIOUS.version}'))")
         owner.migrate()
         stores.beat(agent, "h2")
         expected = [["mixed_agent", "h1"], ["mixed_agent", "h2"]]
         assert sorted(map(list, owner.accounts.hosts())) == expected
         assert sorted(old("store.accounts.hosts()")) == expected
         assert copies(owner) == []
-        worker = PreviousStore(interpreter, agent_url)
         assert worker("store.traffic.cancels.cancels('old')") == []
         assert worker("store.traffic.owners.lease('old', ['a'], 60)")
         assert agent.traffic.owners.lease("new", [A, B], HOUR) == {B}
@@ -302,3 +305,67 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
             privileges = f"SELECT has_table_privilege('mixed_agent', '{table}', 'INSERT')"
             assert owner.scheduling.database.execute(privileges).fetchone() == (False,)
         owner.drop()
+
+
+@pytest.mark.slow("releases")
+def test_a_caller_reads_its_schema_and_learns_whether_its_processes_run(
+    shared_postgres: PostgresServer, interpreter: subprocess.Popen[str]
+) -> None:
+    url = shared_postgres.database()
+    old = PreviousStore(interpreter, url)
+    old("store.migrate()")
+    rights = "role=Role.CALLER, networks=('shop',), sockets=('shop/parse.rows',)"
+    account = f"Account(name='mixed_caller', {rights}, created_by='', created_at=after(0))"
+    old(f"store.accounts.add({account}, 'secret')")
+    caller_url = f"postgresql://mixed_caller@{url.partition('@')[2]}"
+    with closing(open_store(caller_url)) as caller, closing(open_store(url)) as owner:
+        caller.check_for_sender()
+        assert caller.flows.sockets("shop") == []
+        assert caller.traffic.keys.present("shop", [A]) == {A: A}
+        assert not caller.renaming.history().changes
+        assert caller.upgrades.has_older_processes()
+        owner.migrate()
+        assert not caller.upgrades.has_older_processes()
+        stores.beat(owner, "h1", version=PREVIOUS.version)
+        assert caller.upgrades.has_older_processes()
+        stores.beat(owner, "h1", version=__version__)
+        assert not caller.upgrades.has_older_processes()
+        old(f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=3), {HOUR})")
+        assert caller.upgrades.has_older_processes()
+        owner.drop()
+
+
+def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> None:
+    database, later = store.scheduling.database, store.schema()[1] + 1
+
+    def run(statement: str) -> None:
+        database.run(lambda: database.execute(statement), Mode.WRITE)
+
+    run(f"INSERT INTO schema_version VALUES ({later}, 'later.sql', 0)")
+    try:
+        store.check_for_sender()
+        run(f"UPDATE schema_version SET name = 'x_needs_{later:04}.sql' WHERE version = {later}")
+        with pytest.raises(SchemaMismatch):
+            store.check_for_sender()
+    finally:
+        run(f"DELETE FROM schema_version WHERE version = {later}")
+
+
+def test_its_workers_and_its_leader_are_known_by_their_missing_release(
+    store: Store, old: PreviousStore
+) -> None:
+    confirm_old = (
+        f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})"
+    )
+    same = Confirmation(
+        worker=WORKER, pid=7, network="shop", deployment="parse@h1", position=1, release=__version__
+    )
+    old(confirm_old)
+    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
+    store.worker_reports.confirm(same, HOUR)
+    assert store.worker_reports.releases() == {(WORKER, 7): __version__}
+    old(confirm_old)  # the host has gone back, and its container gives the same process ID again
+    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
+    old(f"store.scheduling.acquire('h1#abc', {HOUR})")
+    (leader,) = store.schedulers.schedulers()
+    assert (leader.name, leader.role, leader.release) == ("h1", "leader", UNREPORTED)

@@ -175,8 +175,8 @@ RULES: dict[str, Rule] = {
     "agent": Rule(
         "",
         {
-            "operate everywhere": f"UPDATE (requested_status, status, {_STAMP}), DELETE",
-            "develop everywhere": f"UPDATE (requested_status, status, {_STAMP})",
+            "operate everywhere": f"UPDATE (requested_status, moves_work, status, {_STAMP}), DELETE",
+            "develop everywhere": f"UPDATE (requested_status, moves_work, status, {_STAMP})",
             "agent": "INSERT, UPDATE (cpus, labels, resources, heartbeat_at, sentence, port, pid, version, status)",
             "scheduler": "UPDATE (status)",
         },
@@ -414,6 +414,11 @@ RULES: dict[str, Rule] = {
         },
     ),
     "lease": Rule(if_limited("name = 'leader'"), {"scheduler": _ALL}),
+    "scheduler": Rule("", {"scheduler": _ALL, "operate everywhere": "DELETE"}),
+    # Administrators run programs on a host from its `path` and with its `python`.
+    "host": Rule(
+        f"{NETWORKS} IS NULL", {"administer everywhere": _ALL, "operate everywhere": "DELETE"}
+    ),
     "worker_report": Rule(in_networks("network"), {"agent": _ALL}, checks=if_limited(_OF_WORKER)),
     # Only the functions of `account_hosts.py` write it.
     "account_host": Rule(f"{NETWORKS} IS NULL", {}),
@@ -557,6 +562,9 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
+# Senders look whether processes of the previous release run.
+_allow_callers("agent", privileges="SELECT (version, status, heartbeat_at)")
+_allow_callers("worker_report", privileges="SELECT (expires_at, release_expires_at)")
 _allow_callers("name_change")
 _allow_callers("reused_key")
 _allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")

@@ -37,6 +37,7 @@ CASES = {
     "rename network": ("shop", "store", "undo"),
     "copy network": ("shop", "shop2", "undo"),
     "agent drain": ("h1", "", "resume"),
+    "agent drain --move": ("h1", "", "resume"),
     "agent resume": ("h1", "", "drain"),
     "agent stop": ("h1", "", "resume"),
     "kill": ("h1.orders.parse.worker.1", "", ""),
@@ -51,6 +52,7 @@ CASES = {
     "delete processor": ("shop/store", "", "undo"),
     "delete network": ("shop", "", "undo"),
     "agent rm": ("h4", "", ""),
+    "delete scheduler": ("s2", "", ""),
     "delete call": (ENDED, "", ""),
 }
 """The address and argument to try each command with, and the opposite operation or `undo`; empty if
@@ -65,6 +67,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
         control = home.control
         sample_cluster.fill(control)
         stores.beat(control.store, "h4", status=AgentStatus.LOST)
+        control.store.schedulers.stop("s2")
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
         control.store.traffic.recorder.begin([running])
         control.store.traffic.recorder.commit(
@@ -134,5 +137,5 @@ def test_an_operation_is_refused_for_other_kinds() -> None:
         operations.find("delete", "event")
     assert raised.value.message == "cannot delete an event"
     assert raised.value.remedy == (
-        "use one of network, processor, socket, plug, deployment, agent, call"
+        "use one of network, processor, socket, plug, deployment, scheduler, agent, call"
     )
