@@ -68,7 +68,22 @@ class CardMeter:
         dead = [dead_queue(socket.queue) for socket in topology.sockets]
         meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
-        return replace(reading, overlay=_overlay(meter, reading, stored, _sides(control, topology)))
+        overlay = _overlay(meter, reading, stored, _sides(control, topology))
+        return replace(reading, overlay=_with_pauses(overlay, topology))
+
+
+def _with_pauses(overlay: Overlay, topology: Topology) -> Overlay:
+    """Return numbers in which each socket has its own pause, instead of those of its processor."""
+    sockets = dict(overlay.sockets)
+    for socket in topology.sockets:
+        if sockets[socket.name].paused_sockets:
+            sockets[socket.name] = structs.replace(sockets[socket.name], paused_sockets=0)
+        if socket.paused:
+            sockets[socket.name] = structs.replace(
+                sockets[socket.name], status="paused", finding=f"{socket.name} {PAUSED}",
+                utilisation=None, limiting="",
+            )  # fmt: skip
+    return structs.replace(overlay, sockets=sockets)
 
 
 def _sides(control: Control, topology: Topology) -> list[Sides]:
@@ -147,7 +162,7 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets = {
         socket.name: _socket(
-            meter, stored, socket, _state_of(socket, processors[socket.processor]),
+            meter, stored, socket, processors[socket.processor],
             {socket.queue: reading.sockets[socket.name]}
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
@@ -173,15 +188,6 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     return Overlay(
         plugs=plugs, processors=processors | totals(topology, processors), sockets=sockets
     )
-
-
-def _state_of(socket: Socket, processor: ProcessorLive) -> ProcessorLive:
-    """Return the state of a processor as it applies to one of its sockets."""
-    numbers = structs.replace(processor, paused_sockets=0)
-    if not socket.paused:
-        return numbers
-    finding = f"{socket.name} {PAUSED}"
-    return structs.replace(numbers, status="paused", finding=finding, utilisation=None, limiting="")
 
 
 def _socket(
