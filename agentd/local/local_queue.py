@@ -62,6 +62,8 @@ class LocalQueue:
         self._admissions: dict[str, Admission] = {}
         self._partitioned: dict[str, SocketSpec] = {}
         """The sockets that hold calls for their partitions."""
+        self._paused: set[str] = set()
+        """The sockets whose held calls are not taken."""
         self._held_due_in = inf
         self._held_lengths: dict[str, int] = {}
         self._active: dict[Key, ActiveCall] = {}
@@ -93,6 +95,7 @@ class LocalQueue:
             admission = Admission(self, self._clock)
             admission.assign(runner.assignment)
             self._held_lengths |= held_lengths(runner.assignment)
+            self._paused |= {socket.queue for socket in runner.assignment.sockets if socket.paused}
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
             for queue, route in runner.triage.routes.items():
@@ -209,7 +212,8 @@ class LocalQueue:
 
     def _take_held(self) -> bool:
         """Admit the next held call of each socket, or the next batch; return False if none is due."""
-        partitions, sockets = self._control.store.traffic.partitions, self._partitioned
+        partitions = self._control.store.traffic.partitions
+        sockets = {name: own for name, own in self._partitioned.items() if name not in self._paused}
         if not sockets:
             return False
         outlook = partitions.outlook(sockets)
@@ -267,7 +271,8 @@ class LocalQueue:
                 return
         else:
             repeats = [call.message.id] if call.may_be_duplicate else []
-            self._control.store.traffic.partitions.hold(self._partitioned, [held], repeats)
+            partitions = self._control.store.traffic.partitions
+            partitions.hold(self._partitioned, [held], repeats, paused=self._paused)
         self._release([call])
 
     def _join(self, call: ActiveCall, arrival: Arrival) -> bool:

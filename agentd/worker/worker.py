@@ -241,8 +241,7 @@ class Worker:
         self._stable.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
         self._consume()
-        if paused := withdraw_paused(self._admission, self._executors):
-            self._return(paused)
+        self._return(withdraw_paused(self._admission, self._executors))
 
     def _set_intake(self, queues: frozenset[str]) -> None:
         self._partitions.queues = queues

@@ -202,6 +202,21 @@ def test_a_long_queue_does_not_starve_a_short_one(broker: Broker, name: Name) ->
             assert acked < 250
 
 
+def test_the_deliveries_of_a_dropped_queue_return_in_their_order(
+    broker: Broker, queue: str
+) -> None:
+    with consume_into_inbox(broker, queue, prefetch=10) as inbox:
+        assert inbox.subscription
+        publish(broker, queue, 60)
+        received = inbox.wait(10)
+        inbox.subscription.drop([queue])
+        inbox.subscription.nack([delivery.tag for delivery in received])
+        until_ready(broker, queue, 60)
+    with consume_into_inbox(broker, queue, prefetch=100) as again:
+        again.wait(60)
+        assert again.bodies() == [str(number) for number in range(60)]
+
+
 def test_queues_can_be_added_and_dropped(broker: Broker, name: Name) -> None:
     one, two = name("one"), name("two")
     broker.declare([QueueSpec(name=one), QueueSpec(name=two)])

@@ -57,7 +57,7 @@ class HeldCallFeed:
         self._sockets: dict[str, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
         self._former: set[str] = set()
-        """The sockets that it had before, also paused ones; calls may have been stored and taken under a former name."""
+        """The sockets that are paused, and those that it had before; calls may have been stored and taken under a former name."""
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
         self._has_returns = False
@@ -89,13 +89,15 @@ class HeldCallFeed:
         """Store calls of sockets with partitions; return those that have run already."""
         sockets = {held.socket: item.route.socket.spec for item, held in holds}
         repeats = [item.message.id for item, _ in holds if item.may_be_duplicate]
+        paused = {held.socket for item, held in holds if item.route.socket.paused}
         ended = self._control.store.traffic.partitions.hold(
-            sockets, [held for _, held in holds], repeats
+            sockets, [held for _, held in holds], repeats, paused=paused
         )
         self._sockets = {
             name: sockets[name] for name in sockets.keys() - self._former
         } | self._sockets
-        self.is_needed, self.due = True, 0.0
+        self.is_needed = bool(self._sockets)
+        self.due = 0.0
         return [item for item, _ in holds if item.message.id in ended]
 
     @property
@@ -166,7 +168,8 @@ class HeldCallFeed:
         }
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
-        self._former = (self._former | self._sockets.keys()) - specs.keys()
+        paused = {socket.queue for socket in assignment.sockets if socket.paused}
+        self._former = (self._former | self._sockets.keys() | paused) - specs.keys()
         self._assignment, self._sockets = assignment, sockets
         self._lengths = held_lengths(assignment)
         self._has_returns = self._renewed > -inf  # under a new name, perhaps

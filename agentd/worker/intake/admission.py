@@ -553,11 +553,13 @@ class Admission:
         return self._behind.withdraw(sockets) + self.reading.withdraw(sockets)
 
     def withdraw_paused(self) -> list[ActiveCall]:
-        """Remove and return all calls of paused sockets."""
+        """Remove and return the calls of paused sockets, except those that are to be held."""
         calls = self.withdraw()
         self.put_back([call for call in calls if call.route.socket.name not in self.paused])
         paused = [call for call in calls if call.route.socket.name in self.paused]
-        return paused + self.withdraw_arriving(self.paused)
+        sockets = self.assignment.sockets if self.assignment else ()
+        unheld = {own.name for own in sockets if own.paused and not own.spec.has_partitions}
+        return paused + self.withdraw_arriving(unheld)
 
     def withdraw_cancelled(self) -> Decisions:
         """End the waiting calls that were cancelled, without waiting for their turn."""

@@ -73,11 +73,11 @@ class PartitionIntake:
 def intake_queues(assignment: Assignment | None) -> dict[str, int]:
     """Return the queues of the sockets with partitions, with the ranks of their priorities.
 
-    Values for gathers have no order, and are omitted, as are paused sockets.
+    Values for gathers have no order, and are omitted.
     """
     if assignment is None:
         return {}
-    sockets = {s.name: s for s in assignment.served_sockets if s.spec.has_partitions}
+    sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions}
     whole = {socket.queue: socket.default_priority(None) for socket in sockets.values()}
     for plug in assignment.inbound:
         if plug.spec.target in sockets and not plug.spec.gather:

@@ -71,9 +71,12 @@ class Triage:
         """New functions, whose queues wait: without its parameters, a join would run with one argument."""
 
     def assign(self, assignment: Assignment) -> None:
-        """Set the sockets and plugs of the assignment; paused sockets get no routes."""
+        """Set the sockets and plugs of the assignment.
+
+        A paused socket gets no routes, unless its calls are held: RabbitMQ would shuffle the returned ones.
+        """
         self.separate = _sockets_with_lanes(assignment)
-        sockets = {socket.name: socket for socket in assignment.served_sockets}
+        sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions or not s.paused}
         routes = {s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()}
         for plug in assignment.inbound:
             if target := sockets.get(plug.spec.target):

@@ -3,6 +3,9 @@
 The prefetch is shared among the queues (see `prefetch`). Deliveries beyond it are held here until
 there is room: at most one per idle queue, and those in transit when the prefetch was reduced. They
 count as unacknowledged, and are returned as soon as deliveries are paused.
+
+A quorum queue delivers returned messages in the order of their return, so they are returned oldest first.
+It still shuffles them if there are more than about 32 at once.
 """
 
 from __future__ import annotations
@@ -36,6 +39,8 @@ MISSING_PAUSE = 2.0
 """Seconds between checks for a missing queue."""
 FLUSH_WITHIN = 3.0
 _REOPEN = 0.5
+_OVERTAKE_AFTER = 0.25
+"""Seconds for which unwanted deliveries wait for the return of earlier ones, which the receiver has."""
 _Tags = Sequence[tuple[int, int]]
 
 _log = logging.getLogger(__name__)
@@ -68,6 +73,8 @@ class RabbitSubscription:
         self._flushing = False
         self._lost = False
         self._short = False
+        self._awaiting = 0
+        """Drops and pauses whose time for earlier returns is not over."""
         self._todo: list[tuple[bool, _Tags]] = []
         self._todo_lock = Lock()
         self.subscribed = Event()
@@ -284,11 +291,15 @@ class RabbitSubscription:
             if flow is not None and self._channel is not None:
                 self._flows.stop(self._channel, flow)
         self._intake.park(queues)
+        if queues:
+            self._await_returns()
         self._give_back()
         self._share_out()
 
     def _resize(self, prefetch: int) -> None:
         self._intake.window = prefetch
+        if not prefetch:
+            self._await_returns()
         self._share_out()
         self._give_back()
         self._schedule_delivery()
@@ -341,6 +352,8 @@ class RabbitSubscription:
         back = [tag for finished, tags in todo if not finished for tag in tags]
         self._acknowledge(done, requeue=False)
         self._acknowledge(back, requeue=True)
+        if self._awaiting:
+            self._give_back()
         if self._short:
             self._share_out(eager=False)
         self._schedule_delivery()
@@ -350,10 +363,24 @@ class RabbitSubscription:
         if not numbers or self._channel is None or not self._channel.is_open:
             return
         self._intake.note_returned(numbers if requeue else ())
+        known = sorted(self._intake.unacked.keys() & numbers) if requeue else []
         upto, alone = self._intake.forget(numbers)
+        if requeue:  # RabbitMQ would group a range by its consumers
+            upto, alone = 0, known
         number = self._channel.channel_number
         if frames := encode_acks(number, upto, alone, requeue=requeue):
             self._channel.connection.emit(frames)
+
+    def _await_returns(self) -> None:
+        """Give the receiver time to return its deliveries first; it keeps those of running calls."""
+
+        def end() -> None:
+            self._awaiting -= 1
+            self._give_back()
+
+        if self._intake.unacked:
+            self._awaiting += 1
+            self._loop.later(_OVERTAKE_AFTER, end)
 
     def _give_back(self) -> None:
         """Return what is not wanted: of queues that were dropped, and all while the window is closed.
@@ -361,7 +388,12 @@ class RabbitSubscription:
         That waits until its consumer has ended. One that lives, if only until its cancel is sent,
         would get the same again at once, until it counts as a message that nobody survives.
         """
-        numbers = self._intake.take_back(lambda consumer: not self._flows.queue_of(consumer))
+        intake = self._intake
+        if not intake.has_unwanted:
+            return
+        early = self._flows.ending_queues() | (intake.passed_queues() if self._awaiting else set())
+        waiting = {consumer for queue, consumer in intake.unacked.values() if queue in early}
+        numbers = intake.take_back(lambda own: not (own in waiting or self._flows.queue_of(own)))
         self._acknowledge([(self._generation, number) for number in numbers], requeue=True)
 
     def _close(self, done: Callable[[], None]) -> None:

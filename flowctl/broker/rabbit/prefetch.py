@@ -117,6 +117,11 @@ class SubscriptionConsumers:
         """Return the tags of all consumers that were not cancelled."""
         return [tag for flow in self.by_queue.values() for tag in flow.parts]
 
+    def ending_queues(self) -> set[str]:
+        """Return the queues with a consumer whose cancel is not confirmed yet."""
+        kept = set(self.tags())
+        return {queue for tag, queue in self._queues.items() if tag not in kept}
+
     def live_tags(self) -> list[str]:
         """Return the tags of all consumers that may deliver, including those of dropped queues."""
         return list(self._queues)

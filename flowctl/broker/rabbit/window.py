@@ -97,6 +97,16 @@ class UnackedDeliveries(Generic[T]):
         """Pass on no more deliveries of these queues; they stay until `take_back`."""
         self._parked += self._pick(lambda queue, _consumer: queue in queues)
 
+    @property
+    def has_unwanted(self) -> bool:
+        """Whether deliveries wait for `take_back`."""
+        return bool(self._parked or (self._held and not self.window))
+
+    def passed_queues(self) -> set[str]:
+        """Return the queues of the unsettled deliveries that were passed on."""
+        kept = {*self._parked, *(number for number, _ in self._held)}
+        return {queue for number, (queue, _) in self.unacked.items() if number not in kept}
+
     def take_back(self, has_ended: Callable[[str], bool]) -> list[int]:
         """Return parked deliveries, and those held while paused, of ended consumers."""
         back = [n for n in self._parked if has_ended(self.unacked[n][1])]

@@ -148,14 +148,18 @@ class Partitions(Repository):
         calls: Sequence[HeldCall],
         repeats: Sequence[CallId] = (),
         now: datetime | None = None,
+        paused: Collection[str] = (),
     ) -> set[CallId]:
-        """Store calls in this order; return those `repeats` that have run, which are not stored."""
+        """Store calls in this order; return those `repeats` that have run, which are not stored.
+
+        The waiting calls of the `paused` ones among the sockets are passed over.
+        """
         database = self.database
         lock_held(database, {call.socket for call in calls})
         ended = _have_run(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
         calls = [_arrived(call, now) for call in calls if call.message.id not in ended]
-        _insert(database, sockets, calls, micros(now))
+        _insert(database, sockets, calls, micros(now), sockets.keys() - paused)
         return ended
 
     @reading
@@ -308,7 +312,9 @@ def _have_run(
     return {m.id for m in messages if m.id in known and known[m.id].covers(m.attempt)}
 
 
-def _insert(database: Database, sockets: Sockets, calls: list[HeldCall], now: int) -> None:
+def _insert(
+    database: Database, sockets: Sockets, calls: list[HeldCall], now: int, active: Collection[str]
+) -> None:
     """Write new calls; one that finds a free place, and no call waiting for it, gets it at once."""
     limited = [(n, call) for n, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
     limits = {(c.limit_name, c.limit_partition): sockets[c.socket].limit for _, c in limited}
@@ -332,7 +338,7 @@ def _insert(database: Database, sockets: Sockets, calls: list[HeldCall], now: in
     turns = iter(next_turns(database, lines))
     insert_held(database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls])
     overtake(database, higher, now)
-    fill_places(database, doubted, sockets, now)
+    fill_places(database, doubted, active, now)
 
 
 def _shared_limits(sockets: Sockets) -> dict[str, str]:
