@@ -61,9 +61,7 @@ class LocalQueue:
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
         self._partitioned: dict[str, SocketSpec] = {}
-        """The sockets that hold calls for their partitions."""
-        self._paused: set[str] = set()
-        """The sockets whose held calls are not taken."""
+        """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
         self._held_lengths: dict[str, int] = {}
         self._active: dict[Key, ActiveCall] = {}
@@ -95,12 +93,11 @@ class LocalQueue:
             admission = Admission(self, self._clock)
             admission.assign(runner.assignment)
             self._held_lengths |= held_lengths(runner.assignment)
-            self._paused |= {socket.queue for socket in runner.assignment.sockets if socket.paused}
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
-                if route.socket.spec.has_partitions:
+                if route.socket.spec.has_partitions and not route.socket.paused:
                     self._partitioned[route.socket.queue] = route.socket.spec
                 self._consumers[queue] = route.processor.id
                 self._admissions[queue] = admission
@@ -212,8 +209,7 @@ class LocalQueue:
 
     def _take_held(self) -> bool:
         """Admit the next held call of each socket, or the next batch; return False if none is due."""
-        partitions = self._control.store.traffic.partitions
-        sockets = {name: own for name, own in self._partitioned.items() if name not in self._paused}
+        partitions, sockets = self._control.store.traffic.partitions, self._partitioned
         if not sockets:
             return False
         outlook = partitions.outlook(sockets)
@@ -271,8 +267,9 @@ class LocalQueue:
                 return
         else:
             repeats = [call.message.id] if call.may_be_duplicate else []
-            partitions = self._control.store.traffic.partitions
-            partitions.hold(self._partitioned, [held], repeats, paused=self._paused)
+            sockets = self._partitioned | {held.socket: call.route.socket.spec}
+            paused = sockets.keys() - self._partitioned.keys()
+            self._control.store.traffic.partitions.hold(sockets, [held], repeats, paused=paused)
         self._release([call])
 
     def _join(self, call: ActiveCall, arrival: Arrival) -> bool:
