@@ -58,7 +58,11 @@ ARGUMENTS = {
     "schedule.backfill": "2026-01-01 to 2026-01-02",
     "call.again": '{"n": 2}',
 }
-OPPOSITES = {"processor.resume": "processor.pause", "agent.resume": "agent.drain"}
+OPPOSITES = {
+    "processor.resume": "processor.pause",
+    "agent.resume": "agent.drain",
+    "socket.resume": "socket.pause",
+}
 _ID = re.compile(r"[0-9a-f]{32}|(?<=trash\.)[\w-]+|\d{4}-\d\d-\d\dT[\d:.]+Z?")
 
 
@@ -73,11 +77,12 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _more(control: Control) -> None:
-    """Add a lost host, a paused processor, two versions, a running call, an approval, and failures.
+    """Add a lost host, a paused processor and socket, two versions, a running call, an approval, and failures.
 
     One failure is to retry, one of a cancelled run, one ran again.
     """
     control.store.flows.request("shop", "store", Desired.PAUSED)
+    control.store.flows.pause_socket("shop", "parse.tick", paused=True)
     for amount in ("+1", "+1"):
         processors.scale(control.for_user("cli", "flowctl scale"), "shop/parse", amount)
     stores.beat(control.store, "h4", status=AgentStatus.LOST)
@@ -181,6 +186,7 @@ def desired_state(control: Control) -> dict[str, Any]:
     recorded = kinds.page(control, "call", Selection(rows=1000, calls=started)).items
     found = {
         "networks": {name: builtin(store.journal.desired_state(name)) for name in names},
+        "paused": [socket.queue for socket in store.flows.sockets() if socket.paused],
         "agents": {agent.name: str(agent.requested_status) for agent in store.fleet.agents()},
         "queues": {name: ready for name, ready in held.items() if ready},
         "calls": Counter(f"{call['socket']} {call['status']}" for call in recorded),

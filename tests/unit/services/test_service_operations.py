@@ -29,6 +29,8 @@ CASES = {
     "stop": ("shop/store", "", "resume"),
     "rename processor": ("shop/store", "storage", "undo"),
     "copy processor": ("shop/store", "store2", "undo"),
+    "pause socket": ("shop/parse.rows", "", "resume"),
+    "resume socket": ("shop/parse.rows", "", "pause"),
     "pause network": ("shop", "", "resume"),
     "resume network": ("shop", "", "pause"),
     "start network": ("shop", "", "stop"),
@@ -89,6 +91,7 @@ def desired_state(control: Control) -> dict[str, Any]:
             network.name: builtin(store.journal.desired_state(network.name))
             for network in store.flows.networks()
         },
+        "paused": [socket.queue for socket in store.flows.sockets() if socket.paused],
         "agents": {agent.name: agent.requested_status for agent in store.fleet.agents()},
         "queues": {queue.name: queue.ready for queue in queues.list_queues(control) if queue.ready},
     }
