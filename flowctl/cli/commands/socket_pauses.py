@@ -12,7 +12,7 @@ from flowctl.render.basics.table import builtin
 from flowctl.services import operations
 from flowctl.services.cluster import processors, socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import sockets
+from flowctl.services.networks import networks, sockets
 from flowctl.services.object_names import split
 
 _KINDS = ("socket", "sockets", "task", "tasks")
@@ -29,7 +29,7 @@ def socket_address(control: Control, verb: str, word: str) -> str:
     if (
         slash
         and head in _KINDS
-        and head not in [own.name for own in control.store.flows.networks()]
+        and head not in [own.name for own in networks.list_networks(control)]
     ):
         return rest
     try:
@@ -38,7 +38,7 @@ def socket_address(control: Control, verb: str, word: str) -> str:
         network, name = split(control, word)
         if meant := [
             f"{socket.network}/{socket.name}"
-            for socket in control.store.flows.sockets(network)
+            for socket in sockets.list_sockets(control, network)
             if name in (socket.spec.name, socket.spec.task)
         ]:
             remedy = f"for the task: flowctl {verb} {' '.join(meant)}"

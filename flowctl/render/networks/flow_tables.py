@@ -242,6 +242,11 @@ def network_sheet(topology: Topology, now: datetime) -> Sheet:
     )
 
 
+def _without_pauses(fields: Sequence[Field]) -> list[Field]:
+    """Return the fields for a sheet, whose findings name the pauses."""
+    return [field for field in fields if field not in (PAUSED, PAUSED_SOCKETS)]
+
+
 def processor_sheet(
     processor: Processor,
     own: Sequence[Socket],
@@ -279,7 +284,7 @@ def processor_sheet(
     return Sheet(
         kind="processor",
         name=processor.name,
-        properties=properties(PROCESSORS, processor, now)
+        properties=properties(_without_pauses(PROCESSORS), processor, now)
         + tuple((key, value) for key, value in more.items() if value and value != NOTHING),
         document={**to_document(processor), "sockets": [socket.name for socket in own]},
         tables=(("Sockets", sockets(own, now)), *tables),
@@ -352,7 +357,9 @@ def socket_sheet(
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(SOCKETS, socket, now) + _own_limits(socket.spec) + _webhook(socket),
+        properties=properties(_without_pauses(SOCKETS), socket, now)
+        + _own_limits(socket.spec)
+        + _webhook(socket),
         document=builtin(socket)
         | ({"webhook": PATH + socket.id} if socket.spec.webhook and socket.id else {})
         | ({"joins": list(joins.items)} if joins else {})
