@@ -52,6 +52,10 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     watches_queues: bool = False
     """Workers of 0.5.0 end when they are idle only if this is set."""
 
+    def has_project(self, generation: int) -> bool:
+        """Return whether `paths` has the project of a generation; true for other sources."""
+        return self.generation in (-1, generation)
+
 
 def read_identity(path: str) -> Identity:
     """Read the assignment file at `path`.

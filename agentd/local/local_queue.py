@@ -61,7 +61,7 @@ class LocalQueue:
         """The ID of the processor of each queue."""
         self._admissions: dict[str, Admission] = {}
         self._partitioned: dict[str, SocketSpec] = {}
-        """The sockets that hold calls for their partitions."""
+        """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
         self._held_lengths: dict[str, int] = {}
         self._active: dict[Key, ActiveCall] = {}
@@ -97,7 +97,7 @@ class LocalQueue:
             admission.cancellations = self._cancellations
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
-                if route.socket.spec.has_partitions:
+                if route.socket.spec.has_partitions and not route.socket.paused:
                     self._partitioned[route.socket.queue] = route.socket.spec
                 self._consumers[queue] = route.processor.id
                 self._admissions[queue] = admission
@@ -267,7 +267,9 @@ class LocalQueue:
                 return
         else:
             repeats = [call.message.id] if call.may_be_duplicate else []
-            self._control.store.traffic.partitions.hold(self._partitioned, [held], repeats)
+            sockets = self._partitioned | {held.socket: call.route.socket.spec}
+            paused = sockets.keys() - self._partitioned.keys()
+            self._control.store.traffic.partitions.hold(sockets, [held], repeats, paused=paused)
         self._release([call])
 
     def _join(self, call: ActiveCall, arrival: Arrival) -> bool:

@@ -32,6 +32,7 @@ from agentd.worker.executors.executor_setup import (
 )
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.older_marker import OlderMarker
+from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
@@ -240,6 +241,7 @@ class Worker:
         self._stable.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
         self._consume()
+        self._return(withdraw_paused(self._admission, self._executors))
 
     def _set_intake(self, queues: frozenset[str]) -> None:
         self._partitions.queues = queues
@@ -256,8 +258,9 @@ class Worker:
         self._has_timeouts = bool(self._timeout()) or any(timeouts)
         is_new = before is None or needs_new_executors(before, assignment, self._identity)
         added = new_tasks(before or assignment, assignment)
-        if self._take_project(assignment.processor.generation) or is_new:
-            self._reporter.executor_generation = assignment.processor.generation
+        generation = assignment.processor.generation
+        if self._take_project(generation) or is_new:
+            self._reporter.executor_generation = generation
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._stable.pool.replace_all()
@@ -265,10 +268,9 @@ class Worker:
             if before and has_new_partitioned_task(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
         # While the agent builds the new code, the executors keep their version.
-        generation = assignment.processor.generation
-        if not self._has_project(assignment):
+        if not self._identity.has_project(generation):
             self._triage.unloaded |= added
-        has_files = self._has_project(assignment) or (is_new and before is not None)
+        has_files = self._identity.has_project(generation) or (is_new and before is not None)
         if has_files and self._reporter.executor_generation == generation:
             self._stable.pool.set_version(assignment.processor.network_version)
         self._stable.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
@@ -280,13 +282,10 @@ class Worker:
         if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
             self._set_up_executors(self._setup)
 
-    def _has_project(self, assignment: Assignment) -> bool:
-        return self._identity.generation in (-1, assignment.processor.generation)
-
     def _take_project(self, generation: int) -> bool:
         """Change to the project files of a generation, once they are built; return whether executors lack them."""
         old = self._identity
-        if old.generation in (-1, generation) or not (new := built_identity(old, generation)):
+        if old.has_project(generation) or not (new := built_identity(old, generation)):
             return False
         self._identity, self._reporter.project_generation = new, generation
         is_outdated = new.paths != old.paths or self._reporter.executor_generation != generation
@@ -307,14 +306,12 @@ class Worker:
             self._committer.wake()
 
     def _make_executor(self, number: int) -> Executor | None:
-        assert self._setup is not None  # the pool starts none before the first assignment
-        self._code.record_start(number, self._setup)
-        return make_executor(
-            self._setup, self._identity, self._stable.callbacks, self._clock, number
-        )
+        setup = self._latest_assignment()
+        self._code.record_start(number, setup)
+        return make_executor(setup, self._identity, self._stable.callbacks, self._clock, number)
 
     def _latest_assignment(self) -> Assignment:
-        assert self._setup is not None  # no call arrives before the first one
+        assert self._setup is not None  # no call arrives and no executor starts before the first
         return self._setup
 
     def _timeout(self) -> float:
@@ -465,7 +462,7 @@ class Worker:
         self._reporter.set_start_error("")
         self._code.ready()
         self._partitions.has_loaded = True
-        if self._setup and self._has_project(self._setup):
+        if self._setup and self._identity.has_project(self._setup.processor.generation):
             self._triage.unloaded.clear()
         self._consume()
         self._stable.set_batches(tasks=head.get("tasks") or [])
@@ -553,10 +550,7 @@ class Worker:
     def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:
         """Return the prefetch of a socket with a separate lane; `most` is the limit of the processor."""
         window, batched = self._executors.batch_window(socket, self._prefetch)
-        if rate := self._admission.socket_rates.get(socket):
-            own = sum(call.route.socket.name == socket for call in running)
-            most = min(most, rate.window(own, TICK))
-        return min(window, most + batched)
+        return min(window, self._admission.rate_window(socket, running, most, TICK) + batched)
 
     def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
         """Set how many deliveries each lane holds, and how many held calls are taken."""
@@ -570,7 +564,7 @@ class Worker:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
         waiting = self._admission.withdraw(keeps_canary=keeps_batches)
-        if items := batched + waiting + self._admission.reading.withdraw():
+        if items := batched + waiting + self._admission.withdraw_arriving():
             self._return(items)
 
     def _return(self, items: Sequence[ActiveCall]) -> None:

@@ -57,7 +57,7 @@ class HeldCallFeed:
         self._sockets: dict[str, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
         self._former: set[str] = set()
-        """The sockets that it had before; calls may have been stored and taken under a former name."""
+        """The sockets that are paused, and those that it had before; calls may have been stored and taken under a former name."""
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
         self._has_returns = False
@@ -89,13 +89,15 @@ class HeldCallFeed:
         """Store calls of sockets with partitions; return those that have run already."""
         sockets = {held.socket: item.route.socket.spec for item, held in holds}
         repeats = [item.message.id for item, _ in holds if item.may_be_duplicate]
+        paused = {held.socket for item, held in holds if item.route.socket.paused}
         ended = self._control.store.traffic.partitions.hold(
-            sockets, [held for _, held in holds], repeats
+            sockets, [held for _, held in holds], repeats, paused=paused
         )
         self._sockets = {
             name: sockets[name] for name in sockets.keys() - self._former
         } | self._sockets
-        self.is_needed, self.due = True, 0.0
+        self.is_needed = bool(self._sockets)
+        self.due = 0.0
         return [item for item, _ in holds if item.message.id in ended]
 
     @property
@@ -130,12 +132,14 @@ class HeldCallFeed:
         if self._has_returns and (names := {*self._sockets, *self._former}):
             self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
             self._has_returns = False
-        if not self._sockets:
+        if not (
+            self._sockets or self._taken
+        ):  # the running call of a paused socket needs its lease
             return []
         if now - self._checked >= CHECK_INTERVAL:
             self._check_leases(now)
         self.due = min(self.due, self._checked + CHECK_INTERVAL)
-        return self._take(demand, now) if demand.accepts else []
+        return self._take(demand, now) if demand.accepts and self._sockets else []
 
     def _follow_intake(self, now: float) -> float:
         """Consume the queues of the intake, except those at their `max_length`; return when to look again."""
@@ -157,14 +161,15 @@ class HeldCallFeed:
 
     def _assign(self, assignment: Assignment) -> None:
         partitions = self._control.store.traffic.partitions
-        specs = {socket.queue: socket.spec for socket in assignment.sockets}
+        specs = {socket.queue: socket.spec for socket in assignment.served_sockets}
         used = partitions.backlog(specs)
         sockets = {
             name: spec for name, spec in specs.items() if spec.has_partitions or name in used
         }
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
-        self._former = (self._former | self._sockets.keys()) - specs.keys()
+        paused = {socket.queue for socket in assignment.sockets if socket.paused}
+        self._former = (self._former | self._sockets.keys() | paused) - specs.keys()
         self._assignment, self._sockets = assignment, sockets
         self._lengths = held_lengths(assignment)
         self._has_returns = self._renewed > -inf  # under a new name, perhaps

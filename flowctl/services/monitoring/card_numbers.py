@@ -16,7 +16,7 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
 from flowctl.planning import rollout_reports
-from flowctl.planning.findings import BRIEF_JOIN, silent_agent
+from flowctl.planning.findings import BRIEF_JOIN, PAUSED, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, flow_graphs, waits
@@ -68,7 +68,22 @@ class CardMeter:
         dead = [dead_queue(socket.queue) for socket in topology.sockets]
         meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
-        return replace(reading, overlay=_overlay(meter, reading, stored, _sides(control, topology)))
+        overlay = _overlay(meter, reading, stored, _sides(control, topology))
+        return replace(reading, overlay=_with_pauses(overlay, topology))
+
+
+def _with_pauses(overlay: Overlay, topology: Topology) -> Overlay:
+    """Return numbers in which each socket has its own pause, instead of those of its processor."""
+    sockets = dict(overlay.sockets)
+    for socket in topology.sockets:
+        if sockets[socket.name].paused_sockets:
+            sockets[socket.name] = structs.replace(sockets[socket.name], paused_sockets=0)
+        if socket.paused:
+            sockets[socket.name] = structs.replace(
+                sockets[socket.name], status="paused", finding=f"{socket.name} {PAUSED}",
+                utilisation=None, limiting="",
+            )  # fmt: skip
+    return structs.replace(overlay, sockets=sockets)
 
 
 def _sides(control: Control, topology: Topology) -> list[Sides]:

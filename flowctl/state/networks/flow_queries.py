@@ -38,9 +38,12 @@ from flowctl.state.db.tables import (
     columns,
 )
 from flowctl.state.networks.locks import locks
+from flowctl.state.networks.socket_pauses import IS_PAUSED
 
-_SOCKET = tuple(name for name in Socket.__struct_fields__ if name != "task")
+_SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
 _Key = tuple[str, str, str]
+OwnSocket = tuple[SocketSpec, bool]
+"""A socket of a processor, and whether it is paused."""
 
 
 class _Place(Struct, frozen=True):
@@ -98,7 +101,7 @@ def processors(database: Database, *where: Any) -> list[Processor]:
     order = (ProcessorRow.network, ProcessorRow.name)
     bare = load(database, Processor, ProcessorRow, *where, order=order)
     specs = _specs(database, {row.network for row in bare}, {row.name for row in bare})
-    return [_with_sockets(row, specs[row.network, row.name]) for row in bare]
+    return [with_sockets(row, specs[row.network, row.name]) for row in bare]
 
 
 def processor(database: Database, name: str, network: str = "") -> Processor:
@@ -110,15 +113,15 @@ def processor(database: Database, name: str, network: str = "") -> Processor:
     """
     bare = find(database, Processor, ProcessorRow, "processor", name, network)
     specs = _specs(database, {bare.network}, {bare.name})
-    return _with_sockets(bare, specs[bare.network, bare.name])
+    return with_sockets(bare, specs[bare.network, bare.name])
 
 
 def sockets(database: Database, *where: Any) -> list[Socket]:
     """Return the sockets that match all conditions, with their tasks if known."""
     names = ("task", *_SOCKET)
     order = (SocketRow.network, SocketRow.name)
-    rows = select(database, columns(SocketRow, names), *where, order=order)
-    values = [dict(zip(names, row, strict=True)) for row in rows]
+    rows = select(database, [*columns(SocketRow, names), IS_PAUSED], *where, order=order)
+    values = [dict(zip((*names, "paused"), row, strict=True)) for row in rows]
     known = _tasks(database, {value["network"] for value in values})
     return [_socket(value, known) for value in values]
 
@@ -146,8 +149,13 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
     return sockets(database, *within(SocketRow, network=found.network, name=found.name))[0]
 
 
-def _with_sockets(bare: Processor, found: list[SocketSpec]) -> Processor:
-    return structs.replace(bare, spec=structs.replace(bare.spec, sockets=tuple(found)))
+def with_sockets(bare: Processor, found: list[OwnSocket]) -> Processor:
+    """Return a processor with its sockets and their pauses."""
+    return structs.replace(
+        bare,
+        spec=structs.replace(bare.spec, sockets=tuple(own for own, _ in found)),
+        paused_sockets=tuple(f"{bare.name}.{own.name}" for own, is_paused in found if is_paused),
+    )
 
 
 def refuse_in_rollout(
@@ -179,15 +187,15 @@ def with_locks(database: Database, found: Topology) -> Topology:
 
 def _specs(
     database: Database, networks: set[str], names: set[str]
-) -> defaultdict[tuple[str, str], list[SocketSpec]]:
+) -> defaultdict[tuple[str, str], list[OwnSocket]]:
     where = [SocketRow.network.in_(list(networks))]
     if len(names) == 1:
         where.append(SocketRow.processor.in_(list(names)))
-    fields = (SocketRow.network, SocketRow.processor, SocketRow.spec)
+    fields = (SocketRow.network, SocketRow.processor, SocketRow.spec, IS_PAUSED)
     rows = select(database, fields, *where, order=(SocketRow.name,))
-    found: defaultdict[tuple[str, str], list[SocketSpec]] = defaultdict(list)
-    for network, name, spec in rows:
-        found[network, name].append(spec)
+    found: defaultdict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
+    for network, name, spec, is_paused in rows:
+        found[network, name].append((spec, is_paused))
     return found
 
 
