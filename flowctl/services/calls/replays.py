@@ -312,28 +312,34 @@ def _retry(
         rest = [call for call in reversed(some) if call.id not in letters]
         if not once:  # another command may have taken them since they were selected
             rest = control.store.traffic.retries.find_pending(rest)
-        refuse_stranded(control.store.traffic.retries.find_awaited(rest))
-        around = collectors_around(control, socket) if rest else ()
-        broken = control.store.traffic.retries.breakages(causes=[call.id for call in rest])
-        pointers = {breakage.cause: breakage.pointer for breakage in broken}
-        passed = control.store.traffic.streams.passed([call.id for call in rest])
-        for call in rest:
-            value, due = _input_of(control, call, edited), schedules.due_of(control, call)
-            message = new_message(control, call, value, due, run_id=call.run_id, once=once)
-            argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
-            message = structs.replace(
-                message, parent=call.parent, plug=call.plug, argument=argument
-            )
-            if pointer := pointers.get(call.id):
-                message = _in_canvas(control, call, message, pointer)
-            elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
-                message = _as_same_call(control, call, message)
-            if message.id != call.id and not once:  # simultaneous retries run once
-                message = structs.replace(message, id=retry_id(call.id), keyed=True)
-            _send(control, socket, as_late(message, around))
-            if message.id != call.id:
-                note(control, "sent again", [(call, AS_NEW_CALL + message.id)])
-            yield Repeat(old=call, id=message.id, run_id=call.run_id)
+        if rest:
+            yield from _send_from_records(control, socket, rest, edited, once=once)
+
+
+def _send_from_records(
+    control: Control, socket: Socket, calls: Sequence[Call], edited: Payload | None, *, once: bool
+) -> Iterator[Repeat]:
+    """Retry failed calls of a socket that have no dead letter."""
+    refuse_stranded(control.store.traffic.retries.find_awaited(calls))
+    around = collectors_around(control, socket)
+    broken = control.store.traffic.retries.breakages(causes=[call.id for call in calls])
+    pointers = {breakage.cause: breakage.pointer for breakage in broken}
+    passed = control.store.traffic.streams.passed([call.id for call in calls])
+    for call in calls:
+        value, due = _input_of(control, call, edited), schedules.due_of(control, call)
+        message = new_message(control, call, value, due, run_id=call.run_id, once=once)
+        argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
+        message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
+        if pointer := pointers.get(call.id):
+            message = _in_canvas(control, call, message, pointer)
+        elif socket.spec.stream or passed[call.id].count:  # its values and gathers belong to it
+            message = _as_same_call(control, call, message)
+        if message.id != call.id and not once:  # simultaneous retries run once
+            message = structs.replace(message, id=retry_id(call.id), keyed=True)
+        _send(control, socket, as_late(message, around))
+        if message.id != call.id:
+            note(control, "sent again", [(call, AS_NEW_CALL + message.id)])
+        yield Repeat(old=call, id=message.id, run_id=call.run_id)
 
 
 def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer) -> Message:
