@@ -72,6 +72,8 @@ class Limit(Struct, frozen=True, kw_only=True):
     """Whether executors are idle although many calls wait."""
     rated: bool = False
     """Whether its rate limit delays its calls."""
+    socket: str = ""
+    """The socket of the processor that causes it; empty if none stands out."""
 
     @property
     def advice(self) -> str:

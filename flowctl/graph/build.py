@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping, Set
 from enum import StrEnum
 from types import MappingProxyType
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
 from flowctl.model.networks.nodes import ProcessorType
@@ -44,6 +44,15 @@ class Vertex(Struct, frozen=True, kw_only=True):
     """The group of its processor."""
     note: str = ""
     """The description of its processor; empty for sockets."""
+    short_name: str = ""
+    """What its card shows instead of the name."""
+    trigger: str = ""
+    """The schedule or the webhook of a task, which is also among its rows."""
+
+    @property
+    def title(self) -> str:
+        """The name on its card."""
+        return self.short_name or self.name
 
 
 class Edge(Struct, frozen=True, kw_only=True):
@@ -75,6 +84,8 @@ class Graph(Struct, frozen=True, kw_only=True):
     name: str
     vertices: tuple[Vertex, ...]
     edges: tuple[Edge, ...]
+    of_tasks: bool = False
+    """Whether its vertices are the tasks of an application, of which many may have no edge."""
 
 
 def build(
@@ -258,8 +269,8 @@ def around(graph: Graph, names: Iterable[str], hops: int) -> Graph:
     for _ in range(hops):
         touched = [edge for edge in graph.edges if edge.source in near or edge.target in near]
         near |= {name for edge in touched for name in (edge.source, edge.target)}
-    return Graph(
-        name=graph.name,
+    return structs.replace(
+        graph,
         vertices=tuple(vertex for vertex in graph.vertices if vertex.name in near),
         edges=tuple(e for e in graph.edges if e.source in near and e.target in near),
     )

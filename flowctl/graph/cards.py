@@ -77,7 +77,21 @@ _STATES = {
 
 
 def state(numbers: ProcessorLive) -> Fact:
-    """Return whether a processor runs, and with which concurrency."""
+    """Return what a task does; of a processor, whether it runs and with which concurrency."""
+    if not (numbers.is_task and _can_run(numbers)):
+        return _processor_state(numbers)
+    if numbers.has_long_call:
+        return Fact("●", ("running", "runs"), Role.GOOD)
+    if numbers.rate or numbers.utilisation:
+        return Fact("●", ("active",), Role.GOOD)
+    return Fact("○", ("ready" if numbers.rate is None else "idle",), Role.DIM)
+
+
+def _can_run(numbers: ProcessorLive) -> bool:
+    return _processor_state(numbers).sign in "●▲"
+
+
+def _processor_state(numbers: ProcessorLive) -> Fact:
     running, desired = numbers.running, numbers.desired
     if numbers.closed and numbers.status != "error":
         return Fact("‖", ("gate closed", "closed"), Role.WARN)
@@ -108,7 +122,7 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
         yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
     if numbers.sides:
         yield _canary(numbers.sides)
-    if numbers.limiting and state(numbers).sign in "●▲" and not numbers.is_rate_limited:
+    if numbers.limiting and _can_run(numbers) and not numbers.is_rate_limited:
         yield Fact("▲", ("bottleneck", "slow"), Role.WARN)
     if numbers.is_rate_limited:
         limit = f"limit {rate(numbers.rate_limit)}/s"
@@ -133,7 +147,7 @@ def _canary(sides: Sides) -> Fact:
 def _rollout_rows(numbers: ProcessorLive, sides: Sides, width: int, height: int) -> list[Row]:
     """Return the lines of both versions, and above them as much else as fits."""
     own = state(numbers)
-    facts = [_canary(sides) if own.sign in "●▲" else own]
+    facts = [_canary(sides) if _can_run(numbers) else own]
     facts += [fact for fact in troubles(numbers) if fact.role is Role.BAD][: height > 4]
     first, *failed = (fact.row(width) for fact in facts)
     activity = _activity(numbers, width, max(0, height - 2 - len(facts)))
@@ -205,15 +219,27 @@ def _count(sign: str, number: int, role: Role, *nouns: str) -> Iterator[Fact]:
         yield Fact(sign, (*(f"{shown} {noun}" for noun in nouns), shown), role)
 
 
-def headline(numbers: ProcessorLive) -> Fact:
-    """Return the most important fact: a state in which no calls run, a trouble, or else the state."""
+def headline(numbers: ProcessorLive, trigger: str = "") -> Fact:
+    """Return the most important fact: a state in which no calls run, a trouble, or else the state.
+
+    The state of a task is its rate, or while it is idle, the `trigger` that calls it.
+    """
     own, worst = state(numbers), next(troubles(numbers), None)
-    return worst if worst and own.sign in "●▲" and worst.role is not Role.PLAIN else own
+    if not _can_run(numbers):
+        return own
+    if worst and worst.role is not Role.PLAIN:
+        return worst
+    if numbers.is_task and numbers.rate:
+        pace = f"{rate(numbers.rate)}/s"
+        return own._replace(wordings=(f"{pace} {_mean(numbers.seconds)}", pace))
+    if trigger and own.role is Role.DIM:
+        return own._replace(wordings=(trigger, trigger.partition(" ")[0], *own.wordings))
+    return own
 
 
 def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return two or more lines: the state, the recent calls, and the troubles or else the load."""
-    if numbers.sides and (height > 2 or state(numbers).sign in "●▲"):
+    if numbers.sides and (height > 2 or _can_run(numbers)):
         return _rollout_rows(numbers, numbers.sides, width, height)
     facts = list(troubles(numbers))
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
@@ -233,7 +259,8 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return a chart of the calls per second, with the present rate and the mean duration."""
     if not height or numbers.rate is None:
         return [()] * height
-    pace = f"{rate(numbers.rate)}/s" if numbers.rate else without_rate(numbers)
+    has_figure = numbers.rate or (numbers.is_task and numbers.status != STALLED)
+    pace = f"{rate(numbers.rate)}/s" if has_figure else without_rate(numbers)
     took = _mean(numbers.seconds)
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
@@ -286,7 +313,7 @@ def _load(numbers: ProcessorLive, width: int) -> Row:
     """Return a gauge of the busy part of the concurrency."""
     if numbers.utilisation is None:
         return ()
-    words = f"{100 * numbers.utilisation:.0f}% busy"
+    words = f"{100 * numbers.utilisation:.0f}% {'time' if numbers.is_task else 'busy'}"
     cells = width - len(" 100% busy")
     if cells < 3:
         return ((first_fit(width, words), Role.DIM),)

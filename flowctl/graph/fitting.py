@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from flowctl.graph.build import Graph, Vertex
 from flowctl.graph.labels import Level, label_width
 from flowctl.graph.layout import Layout, LayoutMetrics, OrderedPart, Orient, lay_out
+from flowctl.graph.tasks import title_widths
 
 
 class PictureOptions(Struct, frozen=True, kw_only=True):
@@ -32,7 +33,7 @@ class PictureOptions(Struct, frozen=True, kw_only=True):
     rows: int = 3
     """Maximum lines of measurements on a card."""
     columns: int = 0
-    """The width of live cards that have more than one line; 0 for the largest that fits."""
+    """As in `Choice`; 0 for the largest that fits."""
     spread: bool = False
     """Whether cards move apart to use the available space."""
 
@@ -62,6 +63,8 @@ _LIVE = (
     Choice(_LR, _NONE, 0, True), Choice(_TB, _RATE, 0, True), Choice(_TB, _NONE, 0, True),
 )  # fmt: skip
 """The most detailed first. The words of the state are the last to go; its sign always stays."""
+_NARROW_TASKS = Choice(_LR, _NONE, 12)
+"""The last choice with figures; those of tasks need fewer columns than the state of a processor."""
 _STILL = (
     Choice(_LR, _FULL), Choice(_LR, _SHORT), Choice(_TB, _SHORT), Choice(_TB, _SHORT, line=True),
     Choice(_LR, _NONE), Choice(_TB, _NONE), Choice(_TB, _NONE, line=True), Choice(_LR, _NONE, line=True),
@@ -76,7 +79,7 @@ def best_layout(
     graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
 ) -> tuple[Choice, Layout]:
     """Return the first choice that fits; if none does, the first that is narrow enough, or the narrowest."""
-    choices = list(dict.fromkeys(_choices(options)))
+    choices = list(dict.fromkeys(_choices(graph, options)))
     for choice in choices:
         if layout := _fitted(parts, _metrics(graph, options, choice), options):
             return _enlarge(graph, parts, options, choice, layout)
@@ -85,14 +88,17 @@ def best_layout(
     return min(found, key=lambda pair: max(pair[1].width, options.width))
 
 
-def _choices(options: PictureOptions) -> Iterator[Choice]:
+def _choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
     is_limited = bool(options.width or options.height)
-    for choice in _LIVE if options.live else _STILL:
+    known = _LIVE if options.live else _STILL
+    if options.live and graph.of_tasks:
+        known = tuple(sorted((*known, _NARROW_TASKS), key=lambda choice: choice.line))
+    for choice in known:
         is_allowed = (
             is_limited or not choice.line if options.line is None else choice.line is options.line
         )
         if is_allowed and options.orient in (None, choice.orient):
-            columns = choice.columns if choice.line else options.columns or choice.columns
+            columns = options.columns or choice.columns
             yield choice._replace(level=options.level or choice.level, columns=columns)
 
 
@@ -129,8 +135,11 @@ def _enlarge(
 
 
 def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
+    titles = title_widths(graph)
     cards = {
-        vertex.name: (_live_size if options.live else _still_size)(vertex, choice)
+        vertex.name: _live_size(vertex, choice, titles[vertex.name])
+        if options.live
+        else _still_size(vertex, choice)
         for vertex in graph.vertices
     }
     if (
@@ -144,6 +153,7 @@ def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMet
         dense=choice.line,
         centred=options.live and not choice.line,
         width=options.width,
+        as_table=graph.of_tasks and choice.line and choice.orient is _TB,
     )
 
 
@@ -152,8 +162,8 @@ def _still_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
     return max(map(len, texts)) + 4, 1 if choice.line and choice.orient is _TB else len(texts) + 2
 
 
-def _live_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
-    name = len(vertex.name)
+def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, int]:
+    name = len(vertex.title)
     if not choice.line:
         longest = max([name + 2, *map(len, vertex.rows)])
         return max(choice.columns, longest + 4), choice.rows + len(vertex.rows) + 2
@@ -161,7 +171,7 @@ def _live_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
     return (
         (max(choice.columns, name + 4), 3)
         if choice.orient is _LR
-        else (name + 5 + choice.columns, 1)
+        else (title_width + 5 + choice.columns, 1)
     )
 
 

@@ -31,6 +31,8 @@ _PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·◷", "^v>~*ooo
 
 def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
     """Return the width of all edge labels in cells."""
+    if graph.of_tasks and not any(edge.is_plug for edge in graph.edges):
+        return 0  # only plugs have numbers
     if live:
         return (_ON_LINE if flat else _BESIDE_LINE)[level]
     return min(_STILL[level], max((len(edge.title) for edge in graph.edges), default=0))

@@ -71,6 +71,8 @@ class LayoutMetrics(Struct, frozen=True, kw_only=True):
     """Additional cells between layers."""
     apart: int = 0
     """Additional units between the cards of a layer: rows, or pairs of columns."""
+    as_table: bool = False
+    """Whether cards without edges follow the others, in rows without gaps."""
 
 
 class Layout(Struct, frozen=True, kw_only=True):
@@ -144,19 +146,24 @@ def _skeleton(
 def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
     """Return the positions of all cards and lines."""
     done = [_Part(part, metrics) for part in parts]
+    cells = [part for part in done if metrics.as_table and not part.part.edges]
+    done = [part for part in done if part.part.edges or not cells] + cells
     limit = metrics.width or max([part.width for part in done], default=0)
     boxes: dict[str, Box] = {}
     wires: dict[str, Wire] = {}
     order: dict[str, float] = {}
     x = y = width = height = 0
     for part in done:
-        if x and x + part.width > limit:
-            x, y = 0, height + 1
+        is_cell = bool(cells) and not part.part.edges
+        starts_table = len(cells) > 1 and part is cells[0]
+        if x and (starts_table or x + part.width > limit):
+            x = 0
+            y = height if is_cell and part is not cells[0] else height + 1
         boxes.update(part.boxes(x, y))
         wires.update(part.wires(x, y))
         order.update(part.order(y if part.flat else x // 2))
         width, height = max(width, x + part.width), max(height, y + part.height)
-        x += part.width + 3
+        x += part.width + (1 if is_cell else 3)
     layout = Layout(
         orient=metrics.orient,
         width=width,

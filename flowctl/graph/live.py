@@ -62,7 +62,7 @@ class PlugLive(Struct, frozen=True, kw_only=True):
 
 
 class ProcessorLive(Struct, frozen=True, kw_only=True):
-    """Measurements of a processor."""
+    """Measurements of a processor, or of one of its tasks."""
 
     desired: int = msgspec.field(default=0, name="wanted")
     running: int | None = 0
@@ -103,11 +103,29 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Set if there are `waits`, for their ages."""
     sides: Sides | None = None
     """Its two versions, during a rollout."""
+    is_task: bool = False
+    """Whether it is a task, whose `utilisation` is its share of the time of its processor's executors."""
+    has_long_call: bool = False
+    """Whether a call of the task has been running for some seconds."""
 
     @property
     def concurrency(self) -> str:
         """The running and the desired concurrency, such as `2/4`."""
         return f"{'?' if self.running is None else self.running}/{self.desired}"
+
+
+def with_state(task: ProcessorLive, processor: ProcessorLive) -> ProcessorLive:
+    """Return the measurements of a task with the state of its processor, as far as that concerns the task."""
+    is_spared = processor.status == STALLED and not (task.has_long_call or task.waiting)
+    return structs.replace(
+        task,
+        desired=processor.desired,
+        running=processor.running,
+        utilisation=None if processor.utilisation is None else task.utilisation,
+        status=task.status if is_spared else processor.status,
+        finding=task.finding if is_spared else processor.finding,
+        limiting=task.limiting if processor.limiting else "",
+    )
 
 
 def with_sum(whole: ProcessorLive, parts: Sequence[ProcessorLive]) -> ProcessorLive:
@@ -134,7 +152,7 @@ class Overlay(Struct, frozen=True, kw_only=True):
     plugs: dict[str, PlugLive] = {}
     processors: dict[str, ProcessorLive] = {}
     sockets: dict[str, ProcessorLive] = {}
-    """The state of the processor of each socket, with only the calls and messages of the socket."""
+    """Those of the task of each socket."""
 
     def of(self, card: str) -> ProcessorLive | None:
         """Return the measurements for the card of a processor or socket."""

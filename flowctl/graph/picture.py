@@ -135,12 +135,12 @@ def _card_texts(
     vertex: Vertex, slots: tuple[TextSlot, ...], numbers: ProcessorLive | None, *, line: bool
 ) -> Iterator[Written]:
     title, *inside = slots
-    yield Written(title, vertex.name, TextKind.TITLE, vertex.name)
+    yield Written(title, vertex.title, TextKind.TITLE, vertex.name)
     fixed: list[Row] = [] if line else [((row, Role.DIM),) for row in vertex.rows]
     height = len(inside) - len(fixed)
     rows: list[Row] = [()] * height
     if numbers and height == 1:
-        rows = [headline(numbers).row(inside[0].width - (not line))]
+        rows = [headline(numbers, vertex.trigger if line else "").row(inside[0].width - (not line))]
     elif numbers:
         rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
     for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):

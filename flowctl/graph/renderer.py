@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import partial
 
 from msgspec import Struct
 
@@ -11,6 +12,7 @@ from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.frames import Frame
 from flowctl.graph.glyphs import Glyphs, Stroke
 from flowctl.graph.layout import Box, Layout, Orient, Point, Wire
+from flowctl.graph.tasks import title_widths
 
 NOTE = "*"
 """The sign of a description, in the border of a card without measurements."""
@@ -69,7 +71,7 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
     for frame in layout.frames:
         _paint_frame(canvas, frame, glyphs.frame)
     labels = _label_slots(wires, layout, glyphs)
-    slots = _live_slots if live else _still_slots
+    slots = partial(_live_slots, titles=title_widths(graph)) if live else _still_slots
     return Picture(
         layout=layout,
         rows=tuple(["".join(row) for row in canvas]),
@@ -229,9 +231,9 @@ def _still_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
     )
 
 
-def _live_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
+def _live_slots(vertex: Vertex, box: Box, titles: Mapping[str, int]) -> tuple[TextSlot, ...]:
     """Return a slot in the border for the name, and one for each line; or both between brackets."""
-    name = len(vertex.name)
+    name = titles[vertex.name] if box.height == 1 else len(vertex.title)
     if box.height == 1:
         rest = box.width - name - 5
         if rest < _LEAST_WORDS:

@@ -9,7 +9,6 @@ from flowctl.tui.commands.split_view import SplitView
 from flowctl.tui.core import dashboard
 from flowctl.tui.core.actions import Action, Group, Registry, on
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.targets import Target
 from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view import View, moves, opens, switch
 from flowctl.tui.editor.add_menu import AddMenu
@@ -72,17 +71,12 @@ LISTS = (
 _LOGGED = frozenset({"network", "processor", "socket", "worker", "agent", "node", "deployment"})
 
 
-def _has_failed(target: Target) -> bool:
-    """Return whether a row has dead letters or recent failures: only then the key is worth a hint."""
-    return bool(target.document.get("dead") or target.document.get("failures"))
-
-
 OBJECTS = (
     Action("look.open", ("enter",), "open", Group.LOOK, "object", handler=on(View, lambda view: view.do_enter())),
     Action("look.describe", ("d",), "describe: show all details", Group.LOOK, "object", handler=opens("describe")),
     Action("look.yaml", ("y",), "show as YAML", Group.LOOK, "object", handler=opens("yaml")),
     Action("look.logs", ("l",), "logs", Group.LOOK, "object", _LOGGED, handler=opens("logs")),
-    Action("look.failures", ("m",), "messages that failed: failed calls and dead letters", Group.LOOK, "object", frozenset({"network", "processor"}), handler=opens("errors"), when=_has_failed),
+    Action("look.failures", ("m",), "messages that failed: failed calls and dead letters", Group.LOOK, "object", frozenset({"network", "processor", "socket"}), handler=opens("errors"), when=lambda target: target.is_failing),
     Action("look.edit", ("e",), "edit the code or recipe; shows the changes before applying them", Group.LOOK, "object", KINDS, handler=on(CodeEditor, lambda editor: editor.do_edit())),
     Action("look.source", (), "source: commits and tags of its git repository", Group.LOOK, "object", frozenset({"processor"}), handler=opens("source")),
     Action("copy.name", ("c",), "copy the name", Group.LOOK, "pick", handler=on(Navigation, lambda navigation: navigation.do_copy_name())),

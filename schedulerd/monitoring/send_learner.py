@@ -1,4 +1,4 @@
-"""Learns which socket sends to which from the events of the workers, for the graph."""
+"""Learns which socket sends or leads to which from the events of the workers, for the graph."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ REMEMBERED = 35 * 86400
 """Seconds after its latest send for which a pair is drawn; monthly tasks stay in the graph."""
 _REFRESHED = 3600
 """Seconds after which the time of a pair is written again."""
+Place = tuple[str, str]
+"""A network and a socket."""
 
 
 class SendLearner:
@@ -21,31 +23,36 @@ class SendLearner:
     def __init__(self, control: Control) -> None:
         self._store = control.store.learned_sends
         self._stored: dict[tuple[str, str], int] | None = None
-        self._senders: dict[str, tuple[str, str]] = {}
+        self._senders: dict[str, Place] = {}
         """Network and socket of the calls with outputs since the last run, which saves most look-ups."""
         self._sent: set[tuple[str, str, str]] = set()
         """Parent, network and socket of the calls since the last run."""
         self._unresolved: set[tuple[str, str, str]] = set()
         """Those of the run before whose parent was not recorded yet."""
+        self._linked: set[tuple[Place, Place]] = set()
+        """The links of the compositions since the last run."""
 
     def count(self, network: str, attempts: Iterable[Attempt]) -> None:
         """Note the calls of a commit."""
         for attempt in attempts:
             if attempt.outputs:
                 self._senders[attempt.call] = network, attempt.socket
-            if attempt.parent and not attempt.plug and not attempt.replays:
+            self._linked.update(((network, one), (network, two)) for one, two in attempt.links)
+            if attempt.parent and not (attempt.plug or attempt.replays or attempt.is_step):
                 self._sent.add((attempt.parent, network, attempt.socket))
 
     def run(self, now: datetime, sockets: Iterable[Socket]) -> None:
         """Store the pairs that were noted, and delete old ones and those of removed sockets."""
         if self._stored is None:
             self._stored = self._store.read()
-        if not (self._stored or self._sent or self._unresolved):
+        if not (self._stored or self._sent or self._unresolved or self._linked):
             self._senders = {}
             return
         ids = {(socket.network, socket.name): socket.id for socket in sockets}
         at, stored, present = int(now.timestamp()), self._stored, set(ids.values())
-        pairs = {(ids[a], ids[b]) for a, b in self._resolve() if a in ids and b in ids}
+        noted = self._resolve() | self._linked
+        self._linked = set()
+        pairs = {(ids[a], ids[b]) for a, b in noted if a in ids and b in ids}
         seen = {pair: at for pair in pairs if abs(at - stored.get(pair, 0)) >= _REFRESHED}
         forgotten = [
             pair
@@ -56,7 +63,7 @@ class SendLearner:
             self._stored = None  # only the database knows what was written
             self._store.record(seen, forgotten)
 
-    def _resolve(self) -> set[tuple[tuple[str, str], tuple[str, str]]]:
+    def _resolve(self) -> set[tuple[Place, Place]]:
         """Remove the noted calls, and return the sockets of their senders and their own."""
         new, senders = self._sent, self._senders
         sent = new | self._unresolved

@@ -83,6 +83,10 @@ class Attempt(Struct, frozen=True, array_like=True):
     """In bytes; 0 if the worker is too old to report it."""
     version: int = 0
     """See `Call.version`."""
+    is_step: bool = False
+    """Whether it is a step of a canvas."""
+    links: tuple[tuple[str, str], ...] = ()
+    """If it starts a composition: each socket in it with one that it leads to."""
 
 
 class Attempts(Struct, frozen=True, array_like=True):

@@ -8,7 +8,15 @@ from datetime import datetime, timedelta
 
 from msgspec import structs
 
-from flowctl.graph.live import SILENT, STALLED, Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.graph.live import (
+    SILENT,
+    STALLED,
+    Overlay,
+    PlugLive,
+    ProcessorLive,
+    with_state,
+    with_sum,
+)
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.evidence import Sides
@@ -147,15 +155,31 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets = {
         socket.name: _socket(
-            meter, stored, socket, processors[socket.processor],
+            meter, stored, socket, known.sockets[socket.name],
             {socket.queue: reading.sockets[socket.name]}
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
         for socket in topology.sockets
     }  # fmt: skip
     for name, own in group_by(topology.sockets, lambda socket: socket.processor).items():
+        # The figures of a rollout are those of the whole processor.
+        own_sides = sides.get(name) if len(own) == 1 else None
+        for socket in own:
+            task = with_state(sockets[socket.name], processors[name])
+            sockets[socket.name] = structs.replace(task, sides=own_sides)
         processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
-    plugs = dict(known.plugs)
+    return Overlay(
+        plugs=_plugs(topology, known.plugs, stored),
+        processors=processors | totals(topology, processors),
+        sockets=sockets,
+    )
+
+
+def _plugs(
+    topology: Topology, known: Mapping[str, PlugLive], stored: _Stored
+) -> dict[str, PlugLive]:
+    """Return the numbers of the plugs with their delays, and with the values that they put into joins."""
+    plugs = dict(known)
     for plug in topology.plugs:
         if plug.spec.delay:
             plugs[plug.name] = structs.replace(
@@ -170,16 +194,14 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
         ):
             passed = stored.history[plug.queue][-1]
             plugs[plug.name] = structs.replace(plugs[plug.name], out_rate=passed)
-    return Overlay(
-        plugs=plugs, processors=processors | totals(topology, processors), sockets=sockets
-    )
+    return plugs
 
 
 def _socket(
     meter: FlowMeter,
     stored: _Stored,
     socket: Socket,
-    processor: ProcessorLive,
+    task: ProcessorLive,
     queues: Mapping[str, PlugLive],
 ) -> ProcessorLive:
     """Return the numbers of a socket, which consumes these queues."""
@@ -189,7 +211,7 @@ def _socket(
     if not socket.spec.join.field:
         by_reason.pop(JOIN, None)
     return structs.replace(
-        meter.with_calls(processor, [socket]),
+        task,
         history=tuple(map(sum, zip(*histories, strict=True))),
         waiting=sum(queue.depth or 0 for queue in queues.values() if queue.has_backlog),
         dead_letters=meter.depth(dead_queue(socket.queue)) or 0,

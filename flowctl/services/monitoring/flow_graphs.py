@@ -6,6 +6,7 @@ scheduler. Numbers without measurements are unknown.
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -19,15 +20,16 @@ from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, find_limit, is_rated
 from flowctl.graph.build import Graph, VertexKind, around, build
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
+from flowctl.graph.tasks import as_tasks
 from flowctl.model.calls.call_queries import InputRate
 from flowctl.model.calls.canvas import START, Step, nodes
-from flowctl.model.cluster.fleet import Worker
+from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus, Desired
-from flowctl.planning import findings, rates
+from flowctl.planning import findings, rates, stalls
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
@@ -38,6 +40,8 @@ T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
 SPAN = 20.0
 """The time range of rates in seconds; shorter for a flow that has just started."""
+_DOMINANT = 0.25
+"""The part of the work of a bottleneck from which its busiest task counts as the cause."""
 UNCHANGED = timedelta(seconds=90)
 """Maximum age of a sample: the scheduler repeats unchanged ones every minute, or later under load."""
 
@@ -50,6 +54,8 @@ class GraphSelection:
     rows: bool = False
     focus: str = ""
     hops: int = 1
+    as_tasks: bool = False
+    """Whether sockets are drawn as the tasks of an application."""
 
 
 def graph(topology: Topology, selection: GraphSelection) -> Graph:
@@ -62,6 +68,8 @@ def graph(topology: Topology, selection: GraphSelection) -> Graph:
     """
     topology = fold_copies(topology)
     whole = build(topology, selection.grain, rows=selection.rows, calls=_called_sockets(topology))
+    if selection.as_tasks:
+        whole = as_tasks(whole, topology)
     if not selection.focus:
         return whole
     if selection.hops < 0:
@@ -203,12 +211,17 @@ class FlowMeter:
         plugs = {plug.name: self._plug(plug) for plug in self.topology.plugs}
         stages = [self._stage(processor, plugs) for processor in self.topology.processors]
         limit = find_limit(stages, self._flows(plugs))
+        limit = self._with_cause(limit) if limit else None
         processors = {
             stage.name: self._processor(processor, stage, limit)
             for processor, stage in zip(self.topology.processors, stages, strict=True)
         }
         processors |= totals(self.topology, processors)
-        overlay = Overlay(plugs=plugs, processors=processors)
+        tasks = {
+            socket.name: self._task(socket, processors[socket.processor], limit)
+            for socket in self.topology.sockets
+        }
+        overlay = Overlay(plugs=plugs, processors=processors, sockets=tasks)
         sockets = {socket.name: self._socket(socket) for socket in self.topology.sockets}
         return Reading(overlay, limit, self.depths is not None, sockets)
 
@@ -374,9 +387,74 @@ class FlowMeter:
             rate_limit=stage.rate,
             is_rate_limited=is_rated(stage) and stage.serves,
         )
-        return self.with_calls(numbers, self._entries.get(processor.name, ()))
+        return self._with_calls(numbers, self._entries.get(processor.name, ()))
 
-    def with_calls(self, numbers: ProcessorLive, sockets: Sequence[Socket]) -> ProcessorLive:
+    @cached_property
+    def _long_calls(self) -> dict[str, list[LongCall]]:
+        return group_by(stalls.long_calls(self.workers), lambda call: call.socket)
+
+    @cached_property
+    def _spent(self) -> defaultdict[str, float]:
+        """The seconds for which executors were busy, by socket and by processor."""
+        times = [(pace.socket, pace.seconds) for paces in self._ended.values() for pace in paces]
+        times += [
+            (call.socket, min(self._span, max(0.0, (self.now - call.since).total_seconds())))
+            for calls in self._long_calls.values()
+            for call in calls
+        ]
+        found: defaultdict[str, float] = defaultdict(float)
+        for socket, seconds in times:
+            found[socket] += seconds
+            found[_owner(socket)] += seconds
+        return found
+
+    @cached_property
+    def _queued(self) -> Counter[str]:
+        """The messages in the queues of each socket."""
+        found = Counter({item.name: self.depth(item.queue) or 0 for item in self.topology.sockets})
+        for plug in self.topology.plugs:
+            found[plug.spec.target] += self.depth(plug.queue) or 0
+        return found
+
+    def _with_cause(self, limit: Limit) -> Limit:
+        """Name the task that takes the time of a bottleneck, or else the one whose calls wait."""
+        sockets = [socket.name for socket in self._entries.get(limit.processor, ())]
+        if len(sockets) < 2:
+            return structs.replace(limit, socket="".join(sockets))
+        is_busy = self._spent[limit.processor] and not (limit.stuck or limit.rated or limit.idle)
+        work: Mapping[str, float] = self._spent if is_busy else self._queued
+        worst = max(sockets, key=lambda name: work[name])
+        others = [work[name] for name in sockets if name != worst]
+        if work[worst] <= max(_DOMINANT * (work[worst] + sum(others)), *others):
+            return limit
+        cause = "takes the most time" if is_busy else "has the most messages"
+        return structs.replace(limit, socket=worst, reason=f"{limit.reason}; {worst} {cause}")
+
+    def _task(self, socket: Socket, processor: ProcessorLive, limit: Limit | None) -> ProcessorLive:
+        """Return the numbers of a socket: the state of its processor, with its own figures and verdict."""
+        numbers = structs.replace(
+            processor,
+            is_task=True,
+            has_long_call=socket.name in self._long_calls,
+            utilisation=self._share(socket, processor),
+            limiting=limit.reason if limit and limit.socket == socket.name else "",
+            is_rate_limited=processor.is_rate_limited and self._queued[socket.name] > 0,
+        )
+        return self._with_calls(numbers, [socket])
+
+    def _share(self, socket: Socket, processor: ProcessorLive) -> float | None:
+        """Return the part of the time of a processor's executors that one of its sockets takes."""
+        if len(self._entries[socket.processor]) == 1 or processor.utilisation is None:
+            return processor.utilisation
+        own, whole = self._spent[socket.name], self._spent[socket.processor]
+        if not own:
+            return 0.0 if self._is_counted(socket.name) else None
+        share = own / max(whole, self._span * (processor.running or 0))
+        if socket.name in self._long_calls:  # workers report only one of them for each socket
+            return max(share, processor.utilisation * own / whole)
+        return share
+
+    def _with_calls(self, numbers: ProcessorLive, sockets: Sequence[Socket]) -> ProcessorLive:
         """Return numbers with the rate, duration and failures of the calls of some sockets."""
         ran = [pace for socket in sockets for pace in self._ended.get(socket.name, ())]
         calls = sum(pace.calls for pace in ran)

@@ -15,7 +15,7 @@ from msgspec import structs
 
 from flowctl.broker.base import Depth
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.graph.live import Overlay, ProcessorLive
+from flowctl.graph.live import Overlay, ProcessorLive, with_state
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.flow import NetworkSpec, Processor, Topology
 from flowctl.model.networks.topology import topology_of
@@ -233,9 +233,12 @@ class _Records:
             )
             for name, numbers in found.overlay.processors.items()
         }
-        return replace(
-            found, overlay=Overlay(plugs=found.overlay.plugs, processors=processors), limit=limit
-        )
+        sockets = {
+            name: with_state(numbers, processors[name.partition(".")[0]])
+            for name, numbers in found.overlay.sockets.items()
+        }
+        overlay = Overlay(plugs=found.overlay.plugs, processors=processors, sockets=sockets)
+        return replace(found, overlay=overlay, limit=limit)
 
     def _recorded_numbers(self, name: str, numbers: ProcessorLive) -> ProcessorLive:
         """Return the numbers of a processor without those that are not recorded."""

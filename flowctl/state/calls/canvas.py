@@ -388,8 +388,12 @@ def forget_canvases(database: Database, ids: Sequence[str]) -> None:
 def close_patterns(
     database: Database, ids: Sequence[CallId], status: CallStatus, now: datetime
 ) -> None:
-    """Close waiting patterns; their duration is measured from their start."""
+    """Close waiting patterns; their duration is measured from their start.
+
+    A task that returned a composition keeps the duration of its function, which is what occupied an executor.
+    """
     for some in chunks(ids):
         where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
         took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
-        update(database, CallRow, where, status=status, finished_at=now, duration=took)
+        duration = fn.COALESCE(CallRow.duration, took)
+        update(database, CallRow, where, status=status, finished_at=now, duration=duration)

@@ -20,6 +20,7 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning.canvas_links import links_of
 from flowctl.state.calls.call_owners import end_claims
 from flowctl.state.calls.call_rows import (
     COLUMNS,
@@ -312,4 +313,6 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         outcome.traceparent,
         outcome.input_size,
         call.version,
+        bool(outcome.pointer),
+        links_of(outcome.launch.canvas) if outcome.launch else (),
     )

@@ -16,6 +16,7 @@ from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.pending_changes import PendingChanges
+from flowctl.tui.core.scale_staging import scaled_by
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
@@ -113,7 +114,10 @@ class ActionRunner:
 
     def do_stage(self, step: int) -> None:
         """Stage a higher or lower concurrency for the selection."""
-        screen, targets = self._screen, self._screen.view.targets()
+        screen = self._screen
+        targets = [
+            *{found.address: found for found in map(scaled_by, screen.view.targets())}.values()
+        ]
         action = screen.cockpit.registry["stage.more" if step > 0 else "stage.less"]
         if why := confirmation.refusal(
             action, screen.action_state(targets, screen.view.hidden_targets())

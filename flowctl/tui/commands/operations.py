@@ -26,6 +26,7 @@ from flowctl.text.formatting import plural
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.plan_lines import plan_lines
+from flowctl.tui.core.scale_staging import is_scalable
 from flowctl.tui.core.targets import Target
 
 Report = Callable[[Control, Target, Any], str]
@@ -140,16 +141,16 @@ def _waiting_warning(target: Target) -> str:
     return "" if ready is None else f"{plural(int(ready), 'message')} waiting"
 
 
-_PROCESSOR = frozenset({"processor"})
+_SCALED = frozenset({"processor", "socket"})
 
 CHANGES = (
     Action(
         "stage.more", ("+",), "raise the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _PROCESSOR, handler=on(ActionRunner, lambda runner: runner.do_stage(1)),
+        _SCALED, handler=on(ActionRunner, lambda runner: runner.do_stage(1)), when=is_scalable,
     ),
     Action(
         "stage.less", ("-",), "lower the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _PROCESSOR, handler=on(ActionRunner, lambda runner: runner.do_stage(-1)),
+        _SCALED, handler=on(ActionRunner, lambda runner: runner.do_stage(-1)), when=is_scalable,
     ),
     _change("processor.scale", "S", "scale: set the concurrency", _scaled_message, argument="concurrency (4, +2, -1)"),
     _change("processor.pause", "P", "pause: keep the workers, start no new calls", _progress_message, when=_has_requested_status("running")),

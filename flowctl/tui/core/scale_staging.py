@@ -86,6 +86,18 @@ _HINT = (
 )  # fmt: skip
 
 
+def is_scalable(target: Target) -> bool:
+    """Return whether an object is a processor, or a socket that is shown with the concurrency of its processor."""
+    return target.kind == "processor" or concurrency_of(target) is not None
+
+
+def scaled_by(target: Target) -> Target:
+    """Return the processor of a socket; any other object itself."""
+    if target.kind != "socket":
+        return target
+    return replace(target, kind="processor", name=target.name.partition(".")[0])
+
+
 def concurrency_of(target: Target) -> int | None:
     """Return the desired concurrency from the data of a processor."""
     value: Any = target.document.get("cpus", target.document.get("spec"))

@@ -20,6 +20,11 @@ class Target:
     """The data of its row."""
 
     @property
+    def is_failing(self) -> bool:
+        """Whether it has dead letters or recent failures."""
+        return bool(self.document.get("dead") or self.document.get("failures"))
+
+    @property
     def address(self) -> str:
         """The name with its network, as services and commands accept it."""
         if self.network and self.kind in SCOPED:

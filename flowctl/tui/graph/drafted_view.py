@@ -135,15 +135,6 @@ class DraftedView(GraphView):
         else:
             super().do_undo()
 
-    def go_to(self, item: Item) -> None:
-        """Put the cursor on an item; in another zoom on its processor, or on a socket of it."""
-        drawn = self.graph_widget.sketch
-        boxes = drawn.drawing.layout.boxes if drawn else {}
-        if not item.is_edge and item.name not in boxes:
-            owner = item.name.partition(".")[0]
-            item = next((Item(name) for name in boxes if name.partition(".")[0] == owner), item)
-        super().go_to(item)
-
     @property
     def active_scopes(self) -> frozenset[str]:
         """With a draft, keys edit it; they do not change the objects of the network."""

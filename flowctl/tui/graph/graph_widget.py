@@ -58,6 +58,13 @@ class GraphWidget(Scrollable):
             self._needed = key, rows_needed(self.sketch, width, most)
         return self._needed[1]
 
+    @property
+    def extent(self) -> tuple[int, int]:
+        """The first visible row and the number of rows of a table of tasks, which has no small map."""
+        if self.sketch is None or not self.sketch.graph.of_tasks:
+            return super().extent
+        return self.top, self.sketch.drawing.layout.height
+
     def set_sketch(self, sketch: RenderedGraph) -> None:
         """Show another drawing with the same selection, or that of a neighbour if the item is gone."""
         before, self.sketch = self.sketch, sketch
@@ -131,7 +138,10 @@ class GraphWidget(Scrollable):
             for at_right in (right, not right)
             for at_bottom in (below, not below)
         ]
-        chosen = next(filter(self._has_no_card, places), places[0])
+        chosen = next(filter(self._has_no_card, places), None)
+        if chosen is None and scene.drawing.graph.of_tasks:  # it would hide a part of their table
+            return lines
+        chosen = chosen or places[0]
         lines = lines + [EMPTY] * (self.size.height - len(lines))
         for number, line in enumerate(framed, chosen.y):
             lines[number] = _over(lines[number], line, chosen.x, chosen.width)

@@ -16,6 +16,7 @@ from flowctl.graph.build import Graph, VertexKind
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
 from flowctl.graph.picture import Drawing, PictureOptions, draw
+from flowctl.graph.tasks import is_application
 from flowctl.model.networks.flow import Topology
 from flowctl.services.monitoring.flow_graphs import GraphSelection, graph
 
@@ -23,6 +24,8 @@ MOST_ROWS = 6
 """Lines of measurements on the largest cards."""
 _NOTED = 28
 """Columns of wide cards with notes."""
+_STATE_OF_TASK = 12
+"""Columns beside the name of a task, if the tasks do not fit on the screen."""
 FEW = 60
 """Maximum number of vertices for which all options are tried."""
 
@@ -47,7 +50,7 @@ class GraphRequest:
     width: int
     height: int
     zoom: Zoom | None = None
-    """None for cards if they fit, else boxes."""
+    """None for the tasks of an application; otherwise for cards if they fit, else boxes."""
     orient: Orient | None = None
     focus: str = ""
     hops: int = 1
@@ -86,8 +89,11 @@ def sketch(
     Raises:
         NotFound: the object to focus on does not exist.
     """
-    grain = VertexKind.SOCKET if request.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
-    shape = graph(topology, GraphSelection(grain, focus=request.focus, hops=request.hops))
+    as_tasks = request.zoom in (None, Zoom.SOCKETS) and is_application(topology)
+    zoom = Zoom.SOCKETS if as_tasks else request.zoom
+    grain = VertexKind.SOCKET if zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
+    selection = GraphSelection(grain, focus=request.focus, hops=request.hops, as_tasks=as_tasks)
+    shape = graph(topology, selection)
     if before is not None and before.request == request and before.graph == shape:
         return before
     # A drawing for a screen without a size was never shown.
@@ -95,7 +101,7 @@ def sketch(
     drawing = _best_drawing(shape, request, seeds.get(grain))
     if not request.focus:
         seeds = {**seeds, grain: drawing.layout.order}
-    near = request.zoom if request.zoom is not None else Zoom.BOXES if drawing.line else Zoom.CARDS
+    near = zoom if zoom is not None else Zoom.BOXES if drawing.line else Zoom.CARDS
     return RenderedGraph(request, near, drawing, seeds)
 
 
@@ -123,6 +129,12 @@ def _best_drawing(
             return drawing
         # The order is computed once; all other attempts keep it.
         seed = seed or drawing.layout.order
+    if shape.of_tasks and request.orient is not Orient.LR:
+        table = PictureOptions(
+            width=request.width, orient=Orient.TB, ascii=request.ascii, live=True, line=True,
+            level=request.level or Level.RATE, columns=_STATE_OF_TASK,
+        )  # fmt: skip
+        return draw(shape, table, seed)
     large = [draw(shape, options, seed) for options in _large(request, few=few)]
     # A screen that scrolls only up and down cuts no names.
     return min(
@@ -154,7 +166,7 @@ def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
                 live=True,
                 line=line,
                 level=level,
-                columns=21,
+                columns=0 if line else 21,
             )
 
 

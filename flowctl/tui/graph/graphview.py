@@ -61,9 +61,11 @@ class GraphSnapshot:
         })  # fmt: skip
 
     def socket(self, name: str) -> Target:
-        """Return a socket of this network with its numbers."""
+        """Return a socket of this network with its numbers, and the concurrency of its processor."""
         numbers = self.reading.overlay.sockets.get(name)
-        return Target("socket", name, self.topology.network.name, _failures(numbers))
+        owner = self.processor(name.partition(".")[0])
+        scale = {"cpus": owner.document["cpus"]} if owner else {}
+        return Target("socket", name, self.topology.network.name, _failures(numbers) | scale)
 
 
 def _failures(numbers: ProcessorLive | None) -> dict[str, int]:
@@ -109,8 +111,12 @@ class GraphView(View):
             seen = replace(seen, sketch=sketch_graph(seen.topology, request, seen.sketch))
             self.seen = seen
             self.read_again()
+        is_first = self.graph_widget.cursor is None
         self.graph_widget.set_sketch(seen.sketch)
         self.graph_widget.overlay = seen.reading.overlay
+        if is_first and seen.sketch.graph.of_tasks and self._pending_item is None:
+            worst = max((v.name for v in seen.sketch.graph.vertices), key=self._urgency, default="")
+            self._pending_item = Item(worst) if any(self._urgency(worst)) else None
         if self._pending_item is not None:
             self.go_to(self._pending_item)
         if self.main_screen.stage:
@@ -162,14 +168,23 @@ class GraphView(View):
         return in_order(drawn.graph, drawn.drawing.layout)
 
     def go_to(self, item: Item) -> None:
-        """Select an item, if the drawing contains it."""
+        """Select an item; in another zoom its processor, or the socket of it that matters most."""
         drawn = self.graph_widget.sketch
         if drawn is None:
             return
         layout = drawn.drawing.layout
+        if not item.is_edge and item.name not in layout.boxes.keys() | layout.wires:
+            owner = item.name.partition(".")[0]
+            cards = [name for name in layout.boxes if name.partition(".")[0] == owner]
+            item = Item(max(cards, key=self._urgency, default=item.name))
         if item.name in layout.boxes or item.name in layout.wires:
             self._pending_item = None
             self.graph_widget.go(Item(item.name, item.name not in layout.boxes))
+
+    def _urgency(self, card: str) -> tuple[bool, int, int]:
+        """Return how much a card needs attention, for comparisons."""
+        numbers = (self.seen.reading.overlay.of(card) if self.seen else None) or ProcessorLive()
+        return bool(numbers.limiting), numbers.dead_letters + numbers.failures, numbers.waiting
 
     def on_graph_widget_sized(self) -> None:
         """Adapt the drawing to the new size."""
@@ -220,9 +235,8 @@ class GraphView(View):
         if near is Zoom.SOCKETS:
             return Item(item.name.partition(".")[0])
         sockets = self.seen.topology.sockets if self.seen else ()
-        return next(
-            (Item(socket.name) for socket in sockets if socket.processor == item.name), None
-        )
+        own = [socket.name for socket in sockets if socket.processor == item.name]
+        return Item(max(own, key=self._urgency)) if own else None
 
     def do_around(self) -> None:
         """Show only objects near the selected one: up to 1, 2 or 3 plugs away, then all again."""

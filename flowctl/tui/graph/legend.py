@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from flowctl.graph.bottleneck import Limit
 from flowctl.graph.build import Graph
+from flowctl.graph.cards import state
 from flowctl.graph.cursor import Item
 from flowctl.graph.labels import amount, rate, span
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
@@ -66,7 +67,7 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
     facts = [Span(f"  {processor_text(known)}", box_tone(known))]
     if vertex.note:
         facts.append(Span(f"  {NOTE} {printable(one_line(vertex.note))}", Tone.DIM))
-    if reading.limit is None or reading.limit.processor != vertex.processor:
+    if reading.limit is None or vertex.name not in (reading.limit.processor, reading.limit.socket):
         return [Span(vertex.name, Tone.HERE), *facts]
     limits = Span(f"  limits the flow, {limit_text(reading.limit)}", Tone.WARN)
     return [Span(vertex.name, Tone.HERE), limits, *facts]
@@ -95,10 +96,12 @@ def processor_text(numbers: ProcessorLive | None) -> str:
 def _processor(numbers: ProcessorLive) -> Iterator[str]:
     if numbers.finding:
         yield printable(numbers.finding)
+    elif numbers.is_task:
+        yield state(numbers).wordings[0]
     else:
         yield from filter(None, (numbers.status, f"concurrency {numbers.concurrency}"))
     if numbers.utilisation is not None:
-        yield f"{100 * numbers.utilisation:.0f}% busy"
+        yield f"{100 * numbers.utilisation:.0f}% {'of the time' if numbers.is_task else 'busy'}"
     if numbers.failures:
         yield f"!{amount(numbers.failures)} failed recently"
     if numbers.lock:

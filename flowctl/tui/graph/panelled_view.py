@@ -72,10 +72,13 @@ class PanelledView(DraftedView, Dashboard):
         return {self.tile(name): at for name, at in {"graph": top, **places, **lowest}.items()}
 
     def _graph_rows(self, area: Region) -> int:
-        is_large = self.seen is not None and len(self.seen.topology.processors) > _FEW
+        cards = len(self.seen.topology.processors) if self.seen else 0
+        if self.seen and self.seen.sketch.graph.of_tasks:
+            cards = len(self.seen.topology.sockets)
+        is_large = cards > _FEW
         most = min(area.height - _LEAST_PANEL, round(area.height * (0.7 if is_large else 0.55)))
         most = area.height - _LEAST_PANEL if self.trial or area.height < MEDIUM[1] else most
-        if area.height < MEDIUM[1] and self.seen and len(self.seen.topology.processors) > _HANDFUL:
+        if area.height < MEDIUM[1] and cards > _HANDFUL:
             most = area.height - _SQUEEZED_PANEL
         return max(_LEAST_GRAPH, self.graph_widget.rows_needed(area.width - 4, most - 2) + 2)
 
@@ -98,7 +101,7 @@ class PanelledView(DraftedView, Dashboard):
         """Follow the selection; called whenever it, or anything else in the view, may have changed."""
         if self.seen is not None and self.is_attached:
             target = self.target()
-            selected = target, bool(target and is_failing(target) and not self.trial)
+            selected = target, bool(target and target.is_failing and not self.trial)
             self.lay_out()
             if self.places and selected != self._selected:
                 self._select(*selected)
@@ -208,7 +211,7 @@ class PanelledView(DraftedView, Dashboard):
     def show_details(self) -> None:
         """Enlarge the failures of the selection, or its state if it has none."""
         target, errors = self.target(), self.tile("errors")
-        fails = target is not None and is_failing(target) and errors in self.places
+        fails = target is not None and target.is_failing and errors in self.places
         self.show_only(errors if fails else self.tile("state"))
 
     def explain(self) -> None:
@@ -252,11 +255,6 @@ class PanelledView(DraftedView, Dashboard):
         self.enlarged = False
         self.focus_tile(self.tile("graph"))
         return True
-
-
-def is_failing(target: Target) -> bool:
-    """Return whether a card has dead letters or recent failures."""
-    return bool(target.document.get("dead") or target.document.get("failures"))
 
 
 def _has_room(area: Region, least: tuple[int, int]) -> bool:

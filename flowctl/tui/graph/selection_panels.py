@@ -200,7 +200,7 @@ class SelectionPanels:
             return centered("no failures on record", width, height)
         is_inside = self._view.body is not view.graph_widget
         action, words = ("look.open", "list all") if is_inside else ("look.failures", "enlarge")
-        if (key := self._key_of(action)) and (is_inside or target.kind == "processor"):
+        if (key := self._key_of(action)) and (is_inside or target.kind != "plug"):
             keys.append((key, words))
         head = hint_lines(keys, width)
         if not found:

@@ -80,26 +80,33 @@ class Selected:
             notes, facts = [*self._notes(processor, numbers)], [*self._facts(processor, numbers)]
         else:
             return []
-        notes += self._other_notes(owner if self.target.kind != "plug" else "")
+        notes += self._other_notes(name if self.target.kind != "plug" else "")
         return [*note_lines(notes, width), EMPTY, *_fact_lines(facts, width)]
 
     def _keys(self, *hints: tuple[str, str]) -> list[tuple[str, str]]:
         return [(self.key(action), words) for action, words in hints if self.key(action)]
+
+    def _processor_keys(self, action: str, words: str, command: str) -> list[tuple[str, str]]:
+        """Return the key of an action on processors; on the card of a socket, its command."""
+        keys = self._keys((action, words))
+        return [(f":{command}", words)] if keys and self.target.kind == "socket" else keys
 
     def _notes(self, processor: Processor, numbers: ProcessorLive) -> Iterator[Note]:
         notes = [*self._obstacles(processor), *self._failures(numbers)]
         if numbers.status in (SILENT, STALLED):
             notes.insert(0, Note("✗", numbers.finding, Tone.BAD))
         limit = self.reading.limit
-        if limit and limit.processor == processor.name and numbers.status != STALLED:
+        if limit and self._is_about(limit) and numbers.status != STALLED:
             notes.append(self._bottleneck(processor, limit))
         if numbers.incomplete:
             text = f"{plural(numbers.incomplete, 'incomplete join')}: another branch is slower, or failed"
             notes.append(
                 Note("◌", text, Tone.WAITING, "", self._keys(("graph.next", "next problem")))
             )
-        if numbers.sides:
-            notes.insert(0, _canary(numbers.sides))
+        if numbers.is_task and numbers.waiting and not numbers.limiting:
+            notes.append(Note("◇", f"{plural(numbers.waiting, 'call')} waiting", Tone.WAITING))
+        if sides := self.reading.overlay.processors[processor.name].sides:
+            notes.insert(0, _canary(sides))
         notes += map(self._wait, numbers.waits)
         if not notes:
             state = cards.state(numbers)
@@ -109,6 +116,13 @@ class Selected:
         yield from notes
         if numbers.lock:
             yield Note("◆", numbers.lock, Tone.PLAIN)
+
+    def _is_about(self, limit: Limit) -> bool:
+        """Return whether the selection is the bottleneck, or one of the tasks that share it evenly."""
+        name = self.target.name
+        if limit.socket:
+            return name in (limit.processor, limit.socket)
+        return name.partition(".")[0] == limit.processor
 
     def _wait(self, wait: Wait) -> Note:
         text = wait.sentence(self.now, with_socket=self.target.name != wait.socket)
@@ -121,7 +135,9 @@ class Selected:
                 keys = self._keys(("look.logs", "logs"), ("look.edit", "edit"))
                 yield Note("✗", finding.text, Tone.BAD, "" if keys else finding.remedy, keys)
             elif processor.requested_status is not Desired.RUNNING:
-                keys = self._keys(("processor.resume", "resume"))
+                keys = self._processor_keys(
+                    "processor.resume", "resume", f"resume {processor.name}"
+                )
                 yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
             else:
                 yield Note("○", finding.text, Tone.WARN, finding.remedy)
@@ -133,8 +149,7 @@ class Selected:
             text = f"{plural(numbers.failures, 'call')} failed in the last {duration(SPAN)}"
         else:
             return
-        is_card = self.target.kind == "processor"
-        keys = self._keys(("look.failures", "traceback and input")) if is_card else []
+        keys = self._keys(("look.failures", "traceback and input"))
         yield Note("✗", text, Tone.BAD, "", [*keys, *retry_hint(self.target, self.key)])
 
     def _bottleneck(self, processor: Processor, limit: Limit) -> Note:
@@ -143,9 +158,12 @@ class Selected:
             presses = " ".join([*[self.key("stage.more")] * more, self.key("look.open")])
             keys = [(presses, f"scale to {limit.concurrency}")]
         elif more > 0:
-            keys = self._keys(("processor.scale", "set the concurrency"))
+            command = f"scale {processor.name}={limit.concurrency}"
+            keys = self._processor_keys("processor.scale", "set the concurrency", command)
         advice = limit.advice and f"{limit.advice[0].upper()}{limit.advice[1:]}."
-        return Note("▲", f"Bottleneck: {limit.reason}", Tone.WARN, advice, keys)
+        is_shared = self.target.kind == "socket" and not limit.socket
+        title = f"Processor {processor.name} is the bottleneck" if is_shared else "Bottleneck"
+        return Note("▲", f"{title}: {limit.reason}", Tone.WARN, advice, keys)
 
     def _plug_note(self, plug: Plug, live: PlugLive) -> Note:
         if live.delay and not live.has_backlog:
@@ -162,23 +180,23 @@ class Selected:
         keys = self._keys(("look.messages", "show the messages"))
         return Note("◇", f"{live.depth:,} waiting{trend}{until}", Tone.WAITING, advice, keys)
 
-    def _other_notes(self, processor: str) -> Iterator[Note]:
+    def _other_notes(self, card: str) -> Iterator[Note]:
         if not self.reading.broker:
             yield Note("✗", "The broker does not respond: depths are unknown", Tone.BAD)
-        numbers = self.reading.overlay.processors
-        dead = [name for name, item in numbers.items() if item.dead_letters and name != processor]
+        overlay, is_task = self.reading.overlay, self.target.kind == "socket"
+        numbers = overlay.sockets if is_task else overlay.processors
+        dead = [name for name, item in numbers.items() if item.dead_letters and name != card]
         if dead:
             keys = self._keys(("graph.next", "next problem"))
             yield Note("✗", f"{dead[0]} has dead letters", Tone.DIM, "", keys)
-        if (limit := self.reading.limit) and limit.processor != processor:
+        if (limit := self.reading.limit) and not (card and self._is_about(limit)):
+            cause = (is_task and limit.socket) or limit.processor
             keys = self._keys(("graph.bottleneck", "show why"))
-            yield Note("▲", f"{limit.processor} limits the flow", Tone.DIM, "", keys)
+            yield Note("▲", f"{cause} limits the flow", Tone.DIM, "", keys)
 
     def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
         spec, activity = processor.spec, self.activity
-        busy = "" if numbers.utilisation is None else f", {100 * numbers.utilisation:.0f}% busy"
-        running = "?" if numbers.running is None else numbers.running
-        yield "concurrency", Span(f"{running} of {numbers.desired}{busy}")
+        yield _load(processor, numbers)
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
         if sides := numbers.sides:
@@ -200,7 +218,8 @@ class Selected:
     def _connections(self, sockets: Sequence[Socket]) -> Iterator[tuple[str, Span]]:
         names, plugs = {socket.name for socket in sockets}, [p.spec for p in self.topology.plugs]
         inbound = [plug for plug in plugs if plug.target in names]
-        yield "sockets", Span(", ".join(socket.spec.name for socket in sockets), Tone.NAME)
+        if self.target.kind != "socket":
+            yield "sockets", Span(", ".join(socket.spec.name for socket in sockets), Tone.NAME)
         for socket in sockets:
             yield "schedule", Span(schedule_text(socket.spec.schedule))
             is_fed = any(plug.argument and plug.target == socket.name for plug in inbound)
@@ -208,6 +227,16 @@ class Selected:
                 yield "join", Span(join_text(socket.spec))
         yield "from", Span(", ".join(plug.source for plug in inbound), Tone.NAME)
         yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
+
+
+def _load(processor: Processor, numbers: ProcessorLive) -> tuple[str, Span]:
+    """Return the concurrency of a processor and its use, or the part of it that a task uses."""
+    if numbers.is_task:
+        share = "" if numbers.utilisation is None else f", takes {numbers.utilisation:.0%} of it"
+        return "processor", Span(f"{processor.name}{share}")
+    busy = "" if numbers.utilisation is None else f", {100 * numbers.utilisation:.0f}% busy"
+    running = "?" if numbers.running is None else numbers.running
+    return "concurrency", Span(f"{running} of {numbers.desired}{busy}")
 
 
 def _canary(sides: Sides) -> Note:

@@ -27,12 +27,16 @@ from flowctl.tui.graph.graph_rendering import box_tone
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
 from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketch_graph
 from flowctl.tui.graph.legend import problems
-from flowctl.tui.graph.panelled_view import PanelledView, is_failing
+from flowctl.tui.graph.panelled_view import PanelledView
 from flowctl.tui.graph.selection_panels import processors_of
 from flowctl.tui.views.past import place_at, prompt_for_moment
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
+
+
+def _zoom_words(drawn: RenderedGraph) -> str:
+    return plural(len(drawn.graph.vertices), "task") if drawn.graph.of_tasks else _WORDS[drawn.zoom]
 
 
 class Graph(PanelledView):
@@ -43,14 +47,14 @@ class Graph(PanelledView):
     key = "3"
     one_network = takes = True
     signs = (
-        ("● ○ ‖ ■", "running; not yet running; paused or closed; stopped"),
+        ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),
         ("⣠⣴⣶ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
         ("✗", "dead letters, recent failures, or it cannot start"),
         ("▲", "all executors busy, bottleneck, or held by its rate limit"),
         ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
-        ("faint", "no plug: a task sends to another one, or a canvas calls it"),
+        ("faint", "no plug: a task sends or leads to another one, or a canvas calls it"),
         ("+ ~ -", "added, changed, removed by the draft"),
         ("✓ ✗ ●", "trial: result, failure, running"),
     )
@@ -143,6 +147,8 @@ class Graph(PanelledView):
             )
             edges = (e for e in seen.sketch.graph.edges if e.name == item.name and not e.is_plug)
             if edge := next(edges, None):
+                if seen.sketch.graph.of_tasks:
+                    return seen.socket(edge.source)
                 return seen.processor(edge.source.partition(".")[0])
             held = seen.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
@@ -180,8 +186,8 @@ class Graph(PanelledView):
             found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
         if self.trial:
             found += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
-        if drawn.request.zoom is not None:
-            found.append(Span(f" as {_WORDS[drawn.zoom]}", Tone.DIM))
+        if drawn.request.zoom is not None or drawn.graph.of_tasks:
+            found.append(Span(f" as {_zoom_words(drawn)}", Tone.DIM))
         if not self.network and seen.networks > 1:
             found.append(Span(f" (1 of {seen.networks} networks, @ selects)", Tone.DIM))
         if drawn.request.focus:
@@ -201,7 +207,7 @@ class Graph(PanelledView):
         if self.seen is None:
             return ""
         words = ["flowctl", "graph", self.seen.topology.network.name, "--live"]
-        words += ["--sockets"] if self.zoom is Zoom.SOCKETS else []
+        words += ["--sockets"] if self.seen.sketch.zoom is Zoom.SOCKETS else []
         words += ["--focus", self.middle, "--hops", str(self.hops)] if self.hops else []
         words += ["--orient", str(self.orient)] if self.orient else []
         return line(*words)
@@ -232,7 +238,7 @@ class Graph(PanelledView):
         elif len(sockets := self._sockets(target.name)) == 1:  # its graph would show nothing new
             self.show_details()
         else:
-            failing = next((socket.name for socket in sockets if is_failing(socket)), "")
+            failing = next((socket.name for socket in sockets if socket.is_failing), "")
             inside = Target("processor", target.name, target.network)
             screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
 
@@ -274,7 +280,8 @@ class Graph(PanelledView):
         if limit is None:
             self.main_screen.show_message("no bottleneck: all processors keep up", Tone.GOOD)
             return
-        self._reach(Item(self._card_name(limit.processor)))
+        card = self._card_name(limit.processor)
+        self._reach(Item(limit.socket if card == limit.processor and limit.socket else card))
         self.explain()
 
     def problems(self) -> list[Item]:

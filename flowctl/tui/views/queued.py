@@ -38,6 +38,11 @@ def _queue(target: Target) -> str:
     return str(target.document["queue"])
 
 
+def _shows_queue(target: Target) -> bool:
+    """Return false for a failing socket, on which the same key shows the failures."""
+    return not (target.kind == "socket" and target.is_failing)
+
+
 def _delete(control: Control, target: Target, _argument: str) -> str:
     queues.remove(control, _queue(target), [target.name])
     return f"message {target.name[:12]} moved to the trash"
@@ -129,7 +134,7 @@ class Messages(ListView, AboutMessages):
         """Return its actions."""
         return (
             Action("look.messages", ("m",), "messages waiting in the queue", Group.LOOK, "object",
-                   _QUEUES, handler=opens("peek")),
+                   _QUEUES, handler=opens("peek"), when=_shows_queue),
             *CHANGES,
         )  # fmt: skip
 

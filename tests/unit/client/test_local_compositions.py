@@ -144,6 +144,15 @@ def test_statistics_count_each_function_once(flow, shop):
     assert totals_of(a for note in notes for a in unpack(note).attempts)["finished"] == 3
 
 
+def test_composing_call_keeps_the_duration_of_its_function(shop):
+    with LocalFlow() as flow:
+        handle = shop.total.send([Decimal(900)], shop.Order(1, []))
+        flow.advance("1h")
+        flow.approvals(shop.review)[0].approve()
+        handle.result()
+        assert flow._control.store.traffic.calls.get(handle.id).duration < 60
+
+
 def test_large_arguments_outlast_the_collection_of_unused_values(shop):
     with LocalFlow() as flow:
         assert shop.lengths.call(2_000_000) == (2_000_000, 2_000_000)

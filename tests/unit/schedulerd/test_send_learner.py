@@ -11,6 +11,9 @@ from flowctl.graph import exports
 from flowctl.graph.build import VertexKind, build
 from flowctl.graph.live import Overlay
 from flowctl.graph.picture import PictureOptions, draw, text
+from flowctl.model.calls.canvas import Canvas, Launch, Parallel, Pipeline, Step
+from flowctl.model.calls.values import NULL
+from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.networks import renaming
@@ -91,3 +94,15 @@ def test_sends_differ_from_plugs_in_all_formats(learn) -> None:
         picture = "\n".join(text(draw(graph, PictureOptions(live=is_live)), Overlay()))
         assert "┈ sends ┈" in picture
     assert build(network, VertexKind.SOCKET).edges[-1].name == "parse.tick sends store.save"
+
+
+def test_composition_links_its_steps_in_their_order(learn) -> None:
+    rows, save = Step(socket="parse.rows"), Step(socket="shop/store.save")
+    program = Pipeline(steps=(Parallel(branches=(rows, rows)), Parallel(branches=()), save))
+    canvas = Canvas(
+        id=CallId("a"), run_id="r", network="shop", program=program, name="parse.tick", is_returned=True
+    )  # fmt: skip
+    composing = parent("a", status=CallStatus.WAITING, finished_at=None, result=None)
+    learn(structs.replace(composing, launch=Launch(canvas=canvas, input=NULL)))
+    last_step = structs.replace(child("b", parent="a"), pointer="gone:2")
+    assert learn(last_step).sends == (("parse.rows", "store.save"), ("parse.tick", "parse.rows"))

@@ -1,0 +1,98 @@
+"""An application opens as the graph of its tasks, each with its own figures."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl.graph.cursor import Item
+from flowctl.tui.views.graph import Graph
+from tests import sample_applications, screen
+from tests.sample_applications import FAILING, HEAVY, UNUSED
+from tests.screen import Home, Screen
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Iterator[Home]:
+    with screen.home(tmp_path / "home") as made:
+        yield made
+
+
+async def open_graph(shown: Screen, network: str) -> Graph:
+    shown.main_screen.command_line.run(f"graph {network}")
+    await shown.until_shows(" tasks ─")
+    await shown.read_again()
+    view = shown.main_screen.view
+    assert isinstance(view, Graph)
+    return view
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40)])
+def test_order_flow_fits_with_rates_and_triggers(home: Home, size: tuple[int, int]) -> None:
+    sample_applications.orders(home.control)
+
+    async def play(shown: Screen) -> None:
+        view = await open_graph(shown, "orders")
+        for text in (
+            "receive",
+            "price",
+            "bill",
+            "review",
+            "charge",
+            "3.1/s",
+            "webhook",
+            "cron 0 3 * * *",
+        ):
+            await shown.until_shows(text)
+        assert view.graph_widget.sketch
+        assert view.graph_widget.sketch.fits
+        assert "running" not in shown.text
+        view.go_to(Item("tasks.report"))
+        await shown.until_shows("○ Idle")
+        await shown.press("{")
+        await shown.until_shows("2 running")
+
+    home.play(play, size=size)
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40)])
+def test_only_the_task_that_takes_the_time_is_marked(home: Home, size: tuple[int, int]) -> None:
+    sample_applications.saas(home.control)
+
+    async def play(shown: Screen) -> None:
+        view = await open_graph(shown, "saas")
+        assert view.graph_widget.cursor == Item(HEAVY)
+        await shown.until(lambda: re.search("sync_report +▲ bottleneck", shown.text), "the verdict")
+        assert len(re.findall("▲ (?:bottleneck|slow)", shown.text)) == 1
+        assert view.problems() == [Item(FAILING), Item(HEAVY)]
+        view.go_to(Item(UNUSED))
+        await shown.until_shows(f"{HEAVY} limits")
+        assert "Bottleneck" not in shown.text
+        await shown.press("b")
+        assert view.graph_widget.cursor == Item(HEAVY)
+
+    home.play(play, size=size)
+
+
+def test_keys_on_a_task_show_its_failure_and_scale_its_processor(home: Home) -> None:
+    sample_applications.saas(home.control)
+
+    async def play(shown: Screen) -> None:
+        view = await open_graph(shown, "saas")
+        await shown.press("+", "enter")
+        flows = home.control.store.flows
+        await shown.until(lambda: flows.processor("tasks", "saas").spec.concurrency == 3, "scaled")
+        view.go_to(Item(FAILING))
+        await shown.press("m")
+        await shown.until_shows("KeyError: 'mug'")
+        assert shown.main_screen.view is view
+        assert view.enlarged
+        await shown.press("escape")
+        view.go_to(Item(UNUSED))
+        await shown.press("m")
+        await shown.until_shows("no messages")
+
+    home.play(play, size=(120, 40))
