@@ -44,7 +44,7 @@ COMMANDS = {
         ("logs", "logs", "Show logs of daemons, workers and calls."),
         ("trace", "traces", "Show the calls of a run as a tree, with timings."),
         ("find", "find", "Find runs by a tag or key, and show where they are."),
-        ("top", "top", "Show resource usage of hosts, processors and queues."),
+        ("top", "top", "Show resource usage of hosts, processors, queues and tasks."),
         ("graph", "graph", "Draw a network as a graph."),
         ("tree", "tree", "Show networks, processors and workers as a tree."),
         ("alerts", "alerts", "List active alerts, manage their rules and test their channels."),

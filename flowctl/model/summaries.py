@@ -169,6 +169,31 @@ class ProcessorLoad(Struct, frozen=True):
         return round(100 * self.busy / capacity, 1) if capacity else None
 
 
+class TaskLoad(Struct, frozen=True, kw_only=True):
+    """A task with its recent calls and those that wait for it; numbers are None if unknown."""
+
+    network: str
+    name: str
+    """`processor.socket`."""
+    verdict: str
+    concurrency: int
+    """That of its processor."""
+    rate: float | None
+    """Ended calls per second."""
+    failures: int
+    dead: int
+    p50: float | None
+    p95: float | None
+    waiting: int | None
+    """Calls that are due, in its queues or held."""
+    oldest_seconds: float | None
+    """For how long the oldest of them has waited."""
+    is_older: bool
+    """Whether `oldest_seconds` is only a lower bound."""
+    share: float | None
+    """Its part of the time of its processor's executors, 0 to 1."""
+
+
 class JoinRow(Struct, frozen=True):
     """A join with waiting values."""
 

@@ -216,6 +216,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def _hints(self) -> list[tuple[str, str]]:
         view, target = self.view, self.view.target()
         useless = {"quit" if self.history.can_go_back else "back", f"look.{view.word}"}
+        useless.add(f"view.{view.word}")
         useless |= self.cockpit.denied
         if "pick" not in view.scopes:
             useless |= {"beside", "look.open", "look.describe"}

@@ -25,6 +25,7 @@ from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.views import VIEWS
 from flowctl.tui.views.alerts import Alerts
 from flowctl.tui.views.graph import Graph
+from flowctl.tui.views.tasks import Tasks
 
 EVERYWHERE = (
     Action("prompt.command", (":",), "enter a command", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_prompt())),
@@ -133,6 +134,8 @@ def registry() -> Registry:
     for view in VIEWS:
         if view.key or view is Alerts:
             actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))
+        if view is Tasks:  # the header has no room for another tab
+            actions.add(switch("view.tasks", "#", view.words, view.word))
         actions.add(*view.actions())
         if view is Graph:
             actions.add(*DRAFTING)

@@ -96,3 +96,20 @@ def test_keys_on_a_task_show_its_failure_and_scale_its_processor(home: Home) -> 
         await shown.until_shows("no messages")
 
     home.play(play, size=(120, 40))
+
+
+def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -> None:
+    sample_applications.saas(home.control)
+
+    async def play(shown: Screen) -> None:
+        await open_graph(shown, "saas")
+        await shown.until_shows("# all tasks")
+        await shown.press("#")
+        await shown.until_shows("P95")
+        titles, first, *_ = (row.split() for row in shown.content())
+        assert {"TASK", "RATE", "FAIL", "P50", "P95", "WAIT", "AGE", "TIME"} <= set(titles)
+        assert {HEAVY, "240", "45s"} <= set(first)
+        await shown.press("down", "m")
+        await shown.until_shows("KeyError")
+
+    home.play(play, size=(80, 24))

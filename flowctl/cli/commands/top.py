@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Annotated
 
@@ -17,6 +17,7 @@ from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import text, watch_all
 from flowctl.errors import InvalidInput
 from flowctl.model.summaries import QueueRates
+from flowctl.presenters.task_loads import TaskTable
 from flowctl.render.basics.columns import sort_table
 from flowctl.render.basics.table import Table
 from flowctl.render.cluster.hosts import hosts as hosts_view
@@ -28,20 +29,22 @@ from flowctl.services.object_names import refuse_unknown
 
 app = command_app()
 
-TABLES = ("hosts", "processors", "queues")
+USUAL = ("hosts", "processors", "queues")
+"""The tables without an argument."""
+TABLES = (*USUAL, "tasks")
 
 
 @app.command(
     name="top",
-    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h",
+    epilog="flowctl top tasks --watch\nflowctl top processor/price --since 1h",
 )
 def top(
     ctx: typer.Context,
     what: Annotated[
         str,
         typer.Argument(
-            metavar="[hosts|processors|queues|KIND/NAME]",
-            help="Table to show (default: all), or the object or page/NETWORK/NAME to show charts of.",
+            metavar="[hosts|processors|queues|tasks|KIND/NAME]",
+            help="Table to show (default: all but tasks), or the object or page/NETWORK/NAME to show charts of.",
         ),
     ] = "",
     follow: Watch = False,
@@ -50,7 +53,7 @@ def top(
     ] = "",
     ran_by: RanBy = "",
 ) -> None:
-    """Show resource usage of hosts, processors and queues, or charts of one object."""
+    """Show resource usage of hosts, processors, queues and tasks, or charts of one object."""
     if ran_by and what:
         raise InvalidInput("give an object or --ran-by, not both")
     what = f"version/{ran_by}" if ran_by else what
@@ -72,7 +75,7 @@ def top(
         )
     with session_of(ctx).control() as control:
         refuse_unknown(control)
-        look = partial(_tables, control, [what] if what else TABLES)
+        look = _reader(control, what)
         if follow:
             watch_all(control, look, flags)
         elif what:
@@ -85,6 +88,14 @@ def _tables(control: Control, names: Iterable[str]) -> list[Table]:
     """Return the selected tables, the busiest objects first; shared data is read once."""
     rates = queue_rates.list_rates(control)
     return [_table(control, name, rates) for name in names]
+
+
+def _reader(control: Control, what: str) -> Callable[[], list[Table]]:
+    """Return a function that reads one table, or the usual ones."""
+    if what == "tasks":
+        table = TaskTable()
+        return lambda: [table.read(control)]
+    return partial(_tables, control, [what] if what else USUAL)
 
 
 def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:

@@ -39,20 +39,23 @@ class Tone(StrEnum):
 
 
 STATUS_TONES: dict[str, Tone] = {
-    **dict.fromkeys(("running", "finished", "leader", "done", "ok", "promoted"), Tone.GOOD),
+    **dict.fromkeys(
+        ("running", "finished", "leader", "done", "ok", "promoted", "active"), Tone.GOOD
+    ),
     **dict.fromkeys(
         ("pending", "starting", "building", "updating", "stopping", "draining", "retrying"),
         Tone.WARN,
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
     **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn", "partial"), Tone.WARN),
-    **dict.fromkeys(("overdue", "missed"), Tone.WARN),
+    **dict.fromkeys(("overdue", "missed", "bottleneck", "limited"), Tone.WARN),
+    **dict.fromkeys(("failing", "stalled", "silent"), Tone.BAD),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),
-    **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
+    **dict.fromkeys(("stopped", "idle", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }
 _TROUBLE = frozenset({"error", "reason", "failure"})
 _LOADS = frozenset({"cpu_percent", "memory_percent", "disk_percent"})
-_STATES = frozenset({"status", "action"})
+_STATES = frozenset({"status", "action", "verdict"})
 
 
 def tone_of(key: str, value: object) -> Tone:
@@ -88,6 +91,8 @@ def tone_in(key: str, document: Mapping[str, Any]) -> Tone:
     value = document.get(key)
     if key in _LOADS and isinstance(value, int | float):
         return tone_of_load(value)
+    if key == "name" and is_fault("verdict", document.get("verdict")):
+        return tone_of("verdict", document["verdict"])
     if key == "ready" and value and document.get("role") == "dead":
         return Tone.BAD
     return tone_of(key, value)

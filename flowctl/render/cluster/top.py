@@ -1,4 +1,4 @@
-"""The table of `flowctl top`: processors with their load, resources and queues."""
+"""The tables of `flowctl top`: processors and tasks with their load."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
-from flowctl.model.summaries import ProcessorLoad
+from flowctl.model.summaries import ProcessorLoad, TaskLoad
 from flowctl.render.basics.table import Field, Table, build, number
-from flowctl.text.formatting import NOTHING, count, size
+from flowctl.text.formatting import NOTHING, count, duration, size
 
 
 def _percent(value: Any, _now: datetime) -> str:
@@ -45,6 +45,51 @@ def loads(values: Iterable[ProcessorLoad], now: datetime) -> Table:
     """Return the table of processors, the busiest first."""
     ranked = sorted(values, key=lambda load: (-load.cpu_percent, -(load.ready or 0)))
     return build("processors", LOADS, ranked, now, name=_address)
+
+
+def _seconds(value: Any, _now: datetime) -> str:
+    """Return a percentile with two digits: it is exact to 2 %."""
+    return NOTHING if value is None else duration(float(f"{value:.2g}"))
+
+
+def _calls_per_second(task: TaskLoad) -> str:
+    if task.rate is None:
+        return "?"
+    return f"{task.rate:.2f}/s" if 0 < task.rate < 1 else f"{count(round(task.rate, 1))}/s"
+
+
+def _oldest(task: TaskLoad) -> str:
+    if task.oldest_seconds is None:
+        return "?" if task.waiting else NOTHING
+    age = duration(float(max(1, round(task.oldest_seconds))))
+    return f">{age}" if task.is_older else age
+
+
+def _share_percent(task: TaskLoad) -> float | None:
+    return None if task.share is None else round(100 * task.share, 1)
+
+
+TASKS = (
+    Field("name", title="TASK"),
+    Field("rate", right=True, text=_calls_per_second),
+    Field("failures", show=number, right=True, title="FAIL"),
+    Field("p50", show=_seconds, right=True),
+    Field("p95", show=_seconds, right=True),
+    Field("waiting", show=number, right=True, title="WAIT"),
+    Field("oldest_seconds", right=True, title="AGE", text=_oldest),
+    Field("share_percent", _share_percent, _percent, right=True, title="TIME"),
+    Field("dead", show=number, right=True),
+    Field("verdict"),
+    Field("network"),
+    Field("concurrency", right=True, wide=True),
+    Field("is_older", wide=True),
+)
+"""Narrow screens lose the last columns, so the figures come first."""
+
+
+def task_loads(values: Iterable[TaskLoad], now: datetime) -> Table:
+    """Return the table of tasks, in the given order."""
+    return build("tasks", TASKS, values, now)
 
 
 def _address(load: ProcessorLoad) -> str:

@@ -51,7 +51,7 @@ _HINTED = {
     "queue.requeue": "retry", "processor.retry": "retry", "version.restore": "restore",
     "library.insert": "add to the network", "source.run": "run this commit",
     "look.open": "open", "look.failures": "failures", "look.messages": "messages",
-    "stage.more": "scale", "draft.code": "edit", "look.edit": "edit", "graph.try": "try",
+    "view.tasks": "all tasks", "stage.more": "scale", "draft.code": "edit", "look.edit": "edit", "graph.try": "try",
     "call.edit": "edit input", "calls.edit": "edit input", "look.trace": "timeline",
     "look.path": "on the graph",
     "logs.follow": "follow", "logs.level": "level", "logs.since": "since",
@@ -89,6 +89,8 @@ _RUNNING = frozenset(
 
 
 def _is_useful(action: Action, target: Target | None) -> bool:
+    if action.id == "view.tasks":
+        return target is not None and target.kind == "socket"
     if target is None:
         return action.when is None and action.scope not in ("object", "pick")
     if action.id == "queue.requeue":

@@ -27,6 +27,7 @@ from flowctl.tui.views.runs import FoundRuns, Runs, Trace
 from flowctl.tui.views.schedules import Schedules
 from flowctl.tui.views.source import SourceView
 from flowctl.tui.views.stats import Stats
+from flowctl.tui.views.tasks import Tasks
 from flowctl.tui.views.tree import Tree, Users
 from flowctl.tui.views.versions import Rollouts, Versions
 from flowctl.tui.views.workers import Workers
@@ -36,6 +37,7 @@ VIEWS: tuple[type[View], ...] = (
     Networks,
     Graph,
     Monitor,
+    Tasks,
     Queues,
     Processors,
     HostsView,

@@ -1,4 +1,4 @@
-"""Simple tables: deployments, sockets, plugs, waits, tasks and schedulers."""
+"""Simple tables: deployments, sockets, plugs, waits and schedulers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,6 @@ LISTED = (
         "Who waits for what: held calls, joins and delays",
         "nothing waits for a limit, a decision, a join or a delay",
     ),
-    _listing("task", "Tasks: the functions that sockets call"),
     _listing(
         "scheduler",
         "Schedulers; one of them is the leader",

@@ -7,13 +7,20 @@ from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
+from msgspec import structs
 
 from flowctl.graph import cards
 from flowctl.graph.live import STALLED, ProcessorLive, with_state
+from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
+from flowctl.model.cluster.reports import Sample
+from flowctl.planning.queue_ages import oldest_arrival
+from flowctl.presenters.task_loads import TaskTable
 from flowctl.services.monitoring import flow_graphs
+from flowctl.services.monitoring.task_loads import TaskMeter, by_urgency
 from tests import sample_applications, screen
-from tests.sample_applications import HEAVY, UNUSED
+from tests.sample_applications import FAILING, HEAVY, UNUSED
+from tests.stores import NOON
 
 
 @pytest.fixture
@@ -64,3 +71,41 @@ def test_stall_concerns_only_the_tasks_with_work() -> None:
     stalled = ProcessorLive(status=STALLED, running=2)
     assert with_state(ProcessorLive(status="running"), stalled).status == "running"
     assert with_state(ProcessorLive(status="running", waiting=3), stalled).status == STALLED
+
+
+@pytest.mark.parametrize("count", [40, 400])
+def test_table_begins_with_the_tasks_that_cause_trouble(control, count: int) -> None:
+    sample_applications.saas(control, count)
+    table = TaskTable().read(control)
+    assert len(table.rows) == count
+    assert [row[:10] for row in table.rows[:2]] == [
+        (HEAVY, "1.9/s", "0", "1s", "1s", "240", "45s", "95%", "0", "bottleneck"),
+        (FAILING, "0.25/s", "5", "2ms", "2ms", "0", "-", "0%", "5", "failing"),
+    ]
+    assert table.items[table.names.index(UNUSED)]["verdict"] == "idle"
+
+
+def test_many_tasks_with_one_trouble_hide_none_with_another(control) -> None:
+    sample_applications.saas(control)
+    quiet = TaskMeter().measure(control)[-1]
+    dead = [structs.replace(quiet, name=f"dead{number}", dead=9) for number in range(100)]
+    held = structs.replace(quiet, name="held", waiting=3)
+    assert by_urgency([quiet, *dead, held])[:2] == [dead[0], held]
+
+
+@pytest.mark.parametrize(("seconds", "shown"), [(1200, "20m"), (7200, ">1h")])
+def test_age_of_an_old_backlog(control, seconds: int, shown: str) -> None:
+    sample_applications.orders(control)
+    sample_applications.enqueue(control, "orders.tasks.report", 3, seconds_ago=seconds)
+    first = TaskTable().read(control).rows[0]
+    assert (first[0], first[5], first[6]) == ("tasks.report", "3", shown)
+
+
+def test_oldest_message_of_a_queue_that_never_empties_is_among_the_last_arrivals() -> None:
+    def sample(second: int, metric: str, value: int, traffic: Traffic | None = None) -> Sample:
+        at = NOON + timedelta(seconds=second)
+        return Sample(at=at, kind="queue", object="q", metric=metric, value=value, traffic=traffic)
+
+    steady = [sample(second, "traffic", 10, Traffic(5.0, taken=10)) for second in range(5, 65, 5)]
+    assert oldest_arrival([sample(0, "ready", 30), *steady]).at == NOON + timedelta(seconds=50)
+    assert oldest_arrival([sample(0, "ready", 0), *steady]) is None
