@@ -31,20 +31,20 @@ groups:
           description: After 30 seconds its work moves to other agents. Check its host.
       - alert: FlowctlCallsFail
         expr: |
-          sum by (network, processor) (rate(flowctl_calls_total{outcome="failed"}[5m]))
-            / sum by (network, processor) (rate(flowctl_calls_total[5m])) > 0.05
-            and on (network, processor) flowctl_calls_total{outcome="finished"}
+          sum by (network, processor, task) (rate(flowctl_task_calls_total{outcome="failed"}[5m]))
+            / sum by (network, processor, task) (rate(flowctl_task_calls_total[5m])) > 0.05
+            and on (network, processor, task) flowctl_task_calls_total{outcome="finished"}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.network }}/{{ $labels.processor }} fail"
+          summary: "{{ $value | humanizePercentage }} of the calls of {{ $labels.network }}/{{ $labels.processor }}.{{ $labels.task }} fail"
           description: "flowctl errors -n {{ $labels.network }}"
       - alert: FlowctlDeadLetters
-        expr: sum by (network, processor) (flowctl_queue_dead_letters) > 0
+        expr: sum by (network, processor, task) (flowctl_task_dead_letters) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Dead letters of {{ $labels.network }}/{{ $labels.processor }}: {{ $value }}"
+          summary: "Dead letters of {{ $labels.network }}/{{ $labels.processor }}.{{ $labels.task }}: {{ $value }}"
           description: "flowctl errors -n {{ $labels.network }}"
       - alert: FlowctlConcurrencyMissing
         expr: |
@@ -57,12 +57,12 @@ groups:
           description: "flowctl why {{ $labels.network }}/{{ $labels.processor }}"
       - alert: FlowctlQueueGrows
         expr: |
-          sum by (network, processor) (flowctl_queue_messages) > 1000
-            and sum by (network, processor) (deriv(flowctl_queue_messages[30m])) > 0
+          sum by (network, processor, task) (flowctl_task_messages) > 1000
+            and sum by (network, processor, task) (deriv(flowctl_task_messages[30m])) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} messages wait for {{ $labels.network }}/{{ $labels.processor }}, and their number grows"
+          summary: "{{ $value }} messages wait for {{ $labels.network }}/{{ $labels.processor }}.{{ $labels.task }}, and their number grows"
           description: "flowctl why {{ $labels.network }}/{{ $labels.processor }}"
       - alert: FlowctlCriticalAlert
         expr: max by (rule, kind, network, object) (flowctl_alert_active{severity="critical"}) == 1

@@ -5,7 +5,8 @@ Services and the scheduler read the objects; `services/monitoring/checks.py` run
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 
 from msgspec.structs import replace
@@ -19,7 +20,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning import extension_findings, written_copies
 from flowctl.planning.health import progress
-from flowctl.text.formatting import age, duration, plural
+from flowctl.text.formatting import age, duration, first_of, plural
 
 DEAD_LETTERS = "dead letters"
 PROGRESS = "progress"
@@ -265,10 +266,18 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Findin
     )  # fmt: skip
 
 
-def failed_calls(last: Call, count: int, period: str = "") -> Finding:
-    """Return the finding about `count` failed calls of one processor, of which `last` is the newest."""
+def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str] = ()) -> Finding:
+    """Return the finding about `count` failed calls of one processor, of which `last` is the newest.
+
+    `sockets` has the socket of each of them, if the processor has several.
+    """
     processor = last.socket.partition(".")[0]
-    text = f"{plural(count, 'call')} of {last.network}/{processor} failed {period}".rstrip()
+    tasks = Counter(sockets).most_common()
+    name = tasks[0][0] if len(tasks) == 1 else processor
+    text = f"{plural(count, 'call')} of {last.network}/{name} failed {period}".rstrip()
+    if len(tasks) > 1:
+        parts = [f"{socket.partition('.')[2]}: {calls:,}" for socket, calls in tasks]
+        text += f" ({first_of(parts)})"
     if last.failure:
         text += f", the last with {last.failure.type}"
     return Finding(

@@ -1,4 +1,4 @@
-"""Counts the calls of each processor from the events of the workers, for `/metrics` and charts.
+"""Counts the calls of each processor and task from the events of the workers, for `/metrics` and charts.
 
 The totals and the position in the events are stored in one transaction, so that the next leader continues
 without missing a call or counting one twice.
@@ -6,10 +6,10 @@ without missing a call or counting one twice.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from flowctl.model.calls.call_events import BATCH, Mark, unpack
+from flowctl.model.calls.call_events import BATCH, Attempt, Mark, unpack
 from flowctl.model.calls.call_totals import Totals, totals_of
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
@@ -53,7 +53,7 @@ class CallCounter:
         self._term = term
         self._totals: Totals = {}
         self._changed: set[tuple[str, str]] = set()
-        """Processors whose totals are not stored yet."""
+        """Processors and tasks whose totals are not stored yet."""
         self._mark: Mark | None = None
         self._revision: int | None = None
         """The desired state in which removed processors were looked for."""
@@ -85,11 +85,12 @@ class CallCounter:
         return mark
 
     def _forget_removed(self) -> None:
-        """Delete the totals of processors that no longer exist."""
+        """Delete the totals of processors and tasks that no longer exist."""
         store = self._control.store
         if (revision := store.revision()) == self._revision:
             return
         present = {(processor.network, processor.name) for processor in store.flows.processors()}
+        present |= {(socket.network, socket.name) for socket in store.flows.sockets()}
         if removed := self._totals.keys() - present:
             store.call_totals.forget(self._totals, removed)
             for place in removed:
@@ -100,10 +101,19 @@ class CallCounter:
         """Add the calls after a position to the totals."""
         for place_after, event in batches_after(self._control, mark):
             if event:
-                place = event.network, event.object
                 attempts = unpack(event.note).attempts
-                self._totals.setdefault(place, Counter()).update(totals_of(attempts))
+                self._add(event.network, event.object, attempts)
                 for meter in self._meters:
                     meter.count(event.network, attempts)
-                self._changed.add(place)
             self._mark = place_after  # at once: the next page may not be readable
+
+    def _add(self, network: str, processor: str, attempts: Sequence[Attempt]) -> None:
+        """Add the calls of a commit to the totals of their tasks and of their processor."""
+        by_socket: dict[str, list[Attempt]] = defaultdict(list)
+        for attempt in attempts:
+            by_socket[attempt.socket].append(attempt)
+        for socket, own in by_socket.items():
+            added = totals_of(own)
+            for place in {(network, processor), (network, socket)}:
+                self._totals.setdefault(place, Counter()).update(added)
+                self._changed.add(place)

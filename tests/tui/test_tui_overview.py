@@ -51,7 +51,8 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
         )
         assert "3 dead letters in orders.mail.send.dead" in text
         assert (
-            "of orders/enrich failed in the last minute, the last with ValueError: no price" in text
+            "of orders/enrich.one failed in the last minute, the last with ValueError: no price"
+            in text
         )
         assert screen.text.index("✗ orders/mail") < screen.text.index("▲ ")
 

@@ -1,4 +1,4 @@
-"""Totals of the calls of each processor: numbers that only grow, for metrics."""
+"""Totals of the calls of each processor and task: numbers that only grow, for metrics."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from flowctl.model.calls.call_events import Attempt
 from flowctl.model.states import CallStatus
 
 Totals = dict[tuple[str, str], Counter[str]]
-"""By network and processor: the number of calls by outcome, of retries (`retrying`), of ended calls by range
+"""By network, and processor or `processor.socket`: the number of calls by outcome, of retries (`retrying`), of ended calls by range
 of their duration, and `MICROSECONDS`."""
 
 OUTCOMES = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED)
@@ -24,7 +24,7 @@ RANGES = (*map(str, BOUNDS), "+Inf")
 
 
 def totals_of(attempts: Iterable[Attempt]) -> Counter[str]:
-    """Return what these attempts add to the totals of their processor."""
+    """Return what these attempts add to the totals of their processor or task."""
     over = [attempt for attempt in attempts if attempt.finished]
     found = Counter(attempt.status for attempt in over)
     durations = [attempt.duration for attempt in over if attempt.status in OUTCOMES]

@@ -203,10 +203,15 @@ def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, 
     failed: dict[tuple[str, str], list[Call]] = {}
     for call in records.page(recent)[0] if records.count(recent) else ():
         failed.setdefault((call.network, call.socket.partition(".")[0]), []).append(call)
-    return [
-        (findings.failed_calls(calls[0], len(calls), "in the last minute"), len(calls))
-        for _, calls in sorted(failed.items())
-    ]
+    return [(_failed_calls(control, calls), len(calls)) for _, calls in sorted(failed.items())]
+
+
+def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
+    """Return the finding about the failed calls of a processor; it names the tasks if there are several."""
+    last = calls[0]
+    has_several = len(control.store.flows.sockets(last.network, last.socket.partition(".")[0])) > 1
+    sockets = [call.socket for call in calls] if has_several else []
+    return findings.failed_calls(last, len(calls), "in the last minute", sockets)
 
 
 def _library(seen: Observation) -> Iterator[Finding]:

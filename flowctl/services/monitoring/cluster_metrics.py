@@ -1,14 +1,15 @@
 """The metrics of the whole cluster, for Prometheus.
 
-There is one series for each existing object and alert, and a fixed number for each processor: none for calls,
+There is one series for each existing object and alert, and a fixed number for each processor and task: none for calls,
 runs or errors, whose number is unbounded.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
+from typing import NamedTuple
 
 from prometheus_client.core import (
     CounterMetricFamily,
@@ -18,11 +19,13 @@ from prometheus_client.core import (
 )
 from prometheus_client.registry import Collector
 
+from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
+from flowctl.model.summaries import QueueRow
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -33,6 +36,7 @@ _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}
 """The outcomes that are recorded, and therefore counted."""
 _PROCESSOR = ("network", "processor")
 _QUEUE = (*_PROCESSOR, "queue")
+_TASK = (*_PROCESSOR, "task")
 _AGENT = ("agent",)
 _Rows = Iterable[tuple[Sequence[str], float]]
 
@@ -51,7 +55,7 @@ class ClusterMetrics(Collector):
         """
         control = self._control
         processors = control.store.flows.processors()
-        yield from _calls(processors, control.store.call_totals.read())
+        yield from _all_calls(processors, control.store.call_totals.read())
         yield from _processors(processors, control.store.fleet.workers())
         yield from _queues(control)
         yield from _waits(control)
@@ -84,19 +88,39 @@ def _gauge(name: str, text: str, labels: Sequence[str], rows: _Rows) -> Metric:
     return family
 
 
-def _calls(processors: Iterable[Processor], totals: Totals) -> Iterator[Metric]:
+class _Counted(NamedTuple):
+    """A processor or a task whose calls are counted."""
+
+    labels: tuple[str, ...]
+    track: Track
+    totals: Counter[str]
+
+
+def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metric]:
+    """Yield the calls by processor and by task, under separate names, so that no sum counts one twice."""
+    wholes, tasks = [], []
+    for processor in processors:
+        place, track = _place(processor), processor.spec.track
+        wholes.append(_Counted(place, track, totals.get(place, Counter())))
+        for socket in processor.spec.sockets:
+            own = totals.get((processor.network, f"{processor.name}.{socket.name}"), Counter())
+            tasks.append(_Counted((*place, socket.name), track, own))
+    yield from _calls("flowctl", _PROCESSOR, wholes)
+    yield from _calls("flowctl_task", _TASK, tasks)
+
+
+def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> Iterator[Metric]:
     ended = CounterMetricFamily(
-        "flowctl_calls", "Calls that ended, by outcome", labels=(*_PROCESSOR, "outcome")
+        f"{prefix}_calls", "Calls that ended, by outcome", labels=(*labels, "outcome")
     )
     retries = CounterMetricFamily(
-        "flowctl_call_retries", "Failed attempts that were repeated", labels=_PROCESSOR
+        f"{prefix}_call_retries", "Failed attempts that were repeated", labels=labels
     )
     durations = HistogramMetricFamily(
-        "flowctl_call_duration_seconds", "Duration of calls that ended", labels=_PROCESSOR
+        f"{prefix}_call_duration_seconds", "Duration of calls that ended", labels=labels
     )
-    for processor in processors:
-        place, outcomes = (processor.network, processor.name), _RECORDED[processor.spec.track]
-        found = totals.get(place, Counter())
+    for place, track, found in counted:
+        outcomes = _RECORDED[track]
         for outcome in outcomes:
             ended.add_metric((*place, outcome), found[outcome])
         retries.add_metric(place, found[CallStatus.RETRYING])
@@ -158,6 +182,20 @@ def _queues(control: Control) -> Iterator[Metric]:
         yield _gauge("queue_unacknowledged_messages", text, _QUEUE, unacked)
     letters = ((values, depth.ready) for values, depth, is_dead in known if is_dead)
     yield _gauge("queue_dead_letters", "Messages of failed calls", _QUEUE, letters)
+    yield from _task_queues(rows, depths or {})
+
+
+def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Iterator[Metric]:
+    waiting: Counter[tuple[str, ...]] = Counter()
+    dead: Counter[tuple[str, ...]] = Counter()
+    for row in rows:
+        if row.name in depths and row.role in ("socket", "plug", "dead"):
+            task = (row.network, row.reader, (row.target or row.owner).partition(".")[2])
+            (dead if row.role == "dead" else waiting)[task] += depths[row.name].ready
+    yield _gauge(
+        "task_messages", "Messages that wait in the queues of a task", _TASK, waiting.items()
+    )
+    yield _gauge("task_dead_letters", "Messages of failed calls", _TASK, dead.items())
 
 
 def _waits(control: Control) -> Iterator[Metric]:

@@ -24,7 +24,7 @@ class CallTotals(Repository):
 
     @reading
     def read(self) -> Totals:
-        """Return the totals of all processors, including those of removed ones."""
+        """Return the totals of all processors and tasks, including those of removed ones."""
         query = CounterRow.select(CounterRow.name, CounterRow.value)
         found: Totals = {}
         mine = fn.SUBSTR(CounterRow.name, 1, len(_PREFIX)) == _PREFIX
@@ -57,7 +57,7 @@ class CallTotals(Repository):
 
     @writing
     def forget(self, totals: Totals, places: Iterable[tuple[str, str]]) -> None:
-        """Delete the totals of these processors."""
+        """Delete the totals of these processors and tasks."""
         names = [_name(*place, item) for place in places for item in totals[place]]
         delete_keys(self.database, "counter", "name", names)
 

@@ -20,6 +20,7 @@ from schedulerd.monitoring.call_counter import CallCounter
 from tests.stores import call, finished_commit
 
 PLACE = ("shop", "parse")
+TASK = ("shop", "parse.rows")
 
 
 def attempt(status: CallStatus, duration: float, finished_at: int = 1) -> Attempt:
@@ -94,7 +95,7 @@ def test_a_new_leader_continues_the_totals(
     assert totals["shop", "store"]["finished"] == 1
     declare(parse={})
     lead("third").run()
-    assert control.store.call_totals.read() == {PLACE: totals[PLACE]}
+    assert control.store.call_totals.read() == {PLACE: totals[PLACE], TASK: totals[PLACE]}
 
 
 def test_other_events_are_searched_once(
@@ -138,4 +139,4 @@ def test_totals_of_removed_processors_are_deleted_while_one_scheduler_leads(
     counter.run()
     declare(parse={})
     counter.run()
-    assert control.store.call_totals.read().keys() == {PLACE}
+    assert control.store.call_totals.read().keys() == {PLACE, TASK}

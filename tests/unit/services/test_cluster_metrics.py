@@ -52,6 +52,7 @@ def cluster(control: Control) -> Control:
     assert lease is not None
     totals = Counter({"finished": 4, "failed": 1, "0.025": 3, "+Inf": 2, "microseconds": 2_500_000})
     places = {("shop", "parse"): totals, ("shop", "removed"): totals, ("mail", "quiet"): totals}
+    places["shop", "parse.rows"] = totals
     control.store.call_totals.record(places, Mark(), term=lease.term)
     for queue, count in (("shop.store.save", 2), ("shop.parse.rows.dead", 3)):
         control.broker.declare([QueueSpec(name=queue)])
@@ -85,6 +86,11 @@ def test_a_scrape_contains_calls_queues_processors_agents_alerts_and_the_leader(
         ("flowctl_queue_dead_letters", "shop", "parse", "shop.parse.rows.dead"): 3,
         ("flowctl_processor_desired_concurrency", "shop", "store"): 2,
         ("flowctl_processor_concurrency", "shop", "store"): 0,
+        ("flowctl_task_calls_total", "shop", "failed", "parse", "rows"): 1,
+        ("flowctl_task_calls_total", "shop", "failed", "parse", "tick"): 0,
+        ("flowctl_task_call_duration_seconds_sum", "shop", "parse", "rows"): 2.5,
+        ("flowctl_task_messages", "shop", "store", "save"): 2,
+        ("flowctl_task_dead_letters", "shop", "parse", "rows"): 3,
         ("flowctl_agent_up", "h1"): 1,
         ("flowctl_agent_slots", "h1"): 6,
         ("flowctl_scheduler_leaders",): 1,
@@ -197,16 +203,21 @@ def test_single_failure_raises_no_alert_if_only_failures_are_counted(tmp_path: P
     counted = {"parse": {"finished": 9, "failed": 1}, "quiet": {"failed": 1, "cancelled": 0}}
     series = [
         {
-            "series": f'flowctl_calls_total{{network="shop",processor="{name}",outcome="{outcome}"}}',
+            "series": f'flowctl_task_calls_total{{network="shop",processor="{name}",task="rows",outcome="{outcome}"}}',
             "values": f"0+{number}x30",
         }
         for name, outcomes in counted.items()
         for outcome, number in outcomes.items()
     ]
     expected = {
-        "exp_labels": {"severity": "warning", "network": "shop", "processor": "parse"},
+        "exp_labels": {
+            "severity": "warning",
+            "network": "shop",
+            "processor": "parse",
+            "task": "rows",
+        },
         "exp_annotations": {
-            "summary": "10% of the calls of shop/parse fail",
+            "summary": "10% of the calls of shop/parse.rows fail",
             "description": "flowctl errors -n shop",
         },
     }

@@ -16,7 +16,7 @@ from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.reports import Sample
 from flowctl.planning.queue_ages import oldest_arrival
 from flowctl.presenters.task_loads import TaskTable
-from flowctl.services.monitoring import flow_graphs
+from flowctl.services.monitoring import checks, flow_graphs
 from flowctl.services.monitoring.task_loads import TaskMeter, by_urgency
 from tests import sample_applications, screen
 from tests.sample_applications import FAILING, HEAVY, UNUSED
@@ -109,3 +109,16 @@ def test_oldest_message_of_a_queue_that_never_empties_is_among_the_last_arrivals
     steady = [sample(second, "traffic", 10, Traffic(5.0, taken=10)) for second in range(5, 65, 5)]
     assert oldest_arrival([sample(0, "ready", 30), *steady]).at == NOON + timedelta(seconds=50)
     assert oldest_arrival([sample(0, "ready", 0), *steady]) is None
+
+
+def test_finding_of_the_alert_about_failures_names_the_tasks(control) -> None:
+    sample_applications.saas(control)
+    ((finding, _),) = checks.recent_failures(control)
+    assert finding.text.startswith(f"5 calls of saas/{FAILING} failed in the last minute")
+    sample_applications.work(control, "saas", UNUSED, 2, 0.1, fails=True)
+    ((finding, count),) = checks.recent_failures(control)
+    assert (
+        "saas/tasks failed in the last minute (send_payment: 5, cleanup_customer: 2)"
+        in finding.text
+    )
+    assert (finding.processor, count) == ("tasks", 7)
