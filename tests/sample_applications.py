@@ -47,7 +47,7 @@ def saas(control: Control, count: int = 40) -> None:
     names = [f"{verb}_{noun}" for verb, noun in product(_VERBS, _NOUNS)]
     names += [f"other_{number}" for number in range(count - len(names))]
     _start(control, "saas", [SocketSpec(name=name, task=name) for name in sorted(names)])
-    for name in names[1::3]:
+    for name in names[2::3]:
         work(control, "saas", f"tasks.{name}", 2, 0.001)
     work(control, "saas", HEAVY, 38, 1.0)
     work(control, "saas", FAILING, 5, 0.002, fails=True)

@@ -24,9 +24,12 @@ def home(tmp_path: Path) -> Iterator[Home]:
 async def open_graph(shown: Screen, network: str) -> Graph:
     shown.main_screen.command_line.run(f"graph {network}")
     await shown.until_shows(" tasks ─")
-    await shown.read_again()
+    await shown.ready()
     view = shown.main_screen.view
     assert isinstance(view, Graph)
+    await shown.until(
+        lambda: view.seen and view.seen.sketch.request == view.graph_request(), "the layout"
+    )
     return view
 
 
