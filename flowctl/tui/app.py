@@ -99,6 +99,7 @@ class Cockpit(App[None], inherit_bindings=False):
         super().__init__(ansi_color=True)
         use_keyboard(self.driver_class)
         self.settings, self.options, self.environ = settings, options, environ
+        self._first_paths = settings.paths
         self.clock = clock or SystemClock()
         self.begun = self.clock.now()
         """Earlier changes are undone only after a confirmation."""
@@ -258,6 +259,20 @@ class Cockpit(App[None], inherit_bindings=False):
         for widget in self.screen.query("*"):
             widget.refresh()
 
+    @property
+    def is_developing(self) -> bool:
+        """Whether it shows the instance of `flowctl dev`, which applies each saved file."""
+        return self.options.statuses is not None and self.settings.paths == self._first_paths
+
+    @property
+    def after_quitting(self) -> str:
+        """What becomes of the daemons when the user quits."""
+        if self.options.tour:
+            return "the example stops and is removed"
+        if self.options.statuses is not None:
+            return "the instance of flowctl dev stops, and keeps its data"
+        return "all daemons and networks keep running"
+
     def handle_interrupt(self) -> None:
         """Handle Ctrl-C: the second within two seconds quits."""
         now = self.clock.monotonic()
@@ -266,8 +281,7 @@ class Cockpit(App[None], inherit_bindings=False):
             return
         self._interrupts = now
         if isinstance(self.screen, MainScreen):
-            stays = "" if self.options.tour or self.options.statuses else "; flowctl keeps running"
-            self.screen.show_message(f"press Ctrl-C again to quit{stays}")
+            self.screen.show_message(f"press Ctrl-C again to quit; {self.after_quitting}")
 
     async def action_quit(self) -> None:
         """Quit."""

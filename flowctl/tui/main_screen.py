@@ -153,6 +153,13 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if self.cockpit.ticks:
             self.set_interval(1.0, self.tick)
 
+    def begin_tour(self) -> None:
+        """Show the tour of `flowctl demo`, or how to get to it."""
+        if self.tour is None:
+            self.show_message("the tour needs its example; run flowctl demo in a shell", Tone.WARN)
+        else:
+            self.tour.begin()
+
     def on_unmount(self) -> None:
         """End the functions that run on this machine."""
         self.trial_runner.cancel()

@@ -23,6 +23,11 @@ def latest_failure(
     return next(iter(replays.failures(control, which)), None)
 
 
+def files_in(traceback: str) -> list[str]:
+    """Return the files of the frames of a traceback, the innermost first."""
+    return list(dict.fromkeys(frame[0] for frame in reversed(_FRAME.findall(traceback))))
+
+
 def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
     r"""Return the number of the last line of a file in a traceback; 0 if the code no longer has it.
 

@@ -18,6 +18,13 @@ def read(source: Source) -> FileChange | None:
     return FileChange(Path(found[1]), found[0], found[0]) if found else None
 
 
+def write(control: Control, network: str, change: FileChange) -> str:
+    """Only write a file, as `flowctl dev` applies it itself; return a summary, and raise as `save` does."""
+    control.may_write(Right.DEVELOP, network)
+    change.write()
+    return f"saved {change.file.name}"
+
+
 def save(control: Control, network: str, change: FileChange) -> str:
     """Write a file, replace the executors of the network that loaded it, and return a summary.
 
@@ -25,9 +32,7 @@ def save(control: Control, network: str, change: FileChange) -> str:
         Conflict: the file was edited in the meantime.
         Denied: the user may not change code.
     """
-    control.may_write(Right.DEVELOP, network)
-    change.write()
-    saved = f"saved {change.file.name}"
+    saved = write(control, network, change)
     if not any(item.name == network for item in control.store.flows.networks()):
         return saved
     spec = recipes.present(control, network)[0]

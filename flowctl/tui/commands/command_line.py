@@ -251,6 +251,7 @@ class CommandLine:
             "reload": self._reload,
             "write": lambda: self._write_to(rest),
             "keymap": self._show_keymap,
+            "tour": self._screen.begin_tour,
         }[word]()
 
     def _only_look(self) -> None:

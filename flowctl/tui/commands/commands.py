@@ -69,7 +69,7 @@ TAGS = "tags"
 """The kind of what `find` searches for; its name is the text of the selector."""
 NOW = "!"
 """Argument of `quit`: do not ask for confirmation."""
-OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write")
+OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write", "tour")
 NEED_TERMINAL = frozenset({"demo", "dev", "run", "ui"})
 """Commands of flowctl that cannot run inside the cockpit."""
 SUBCOMMANDS = {

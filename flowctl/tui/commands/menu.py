@@ -69,7 +69,7 @@ def _others(screen: CommandScreen) -> list[Option]:
         _option("", "read-only", readonly, partial(screen.run_command, "readonly")),
         _option(key["messages"], "messages", "past messages with their times and commands", act["messages"]),
         _option(key["help"], "help", "keys of this view", act["help"]),
-        _option("", "quit", "quit; daemons and networks keep running", navigation.do_leave),
+        _option("", "quit", f"quit; {cockpit.after_quitting}", navigation.do_leave),
     ]  # fmt: skip
 
 

@@ -220,7 +220,7 @@ class Navigation:
     def do_leave(self) -> None:
         """Quit after a confirmation."""
         screen = self._screen
-        question = [line("Quit the cockpit? All daemons and networks keep running.")]
+        question = [line(f"Quit the cockpit? {screen.cockpit.after_quitting.capitalize()}.")]
         if staged := screen.stage.all():
             chips = ", ".join(f"{change.target.address} {change.text}" for change in staged)
             question.append(

@@ -13,10 +13,11 @@ from flowctl.services.local import demo
 from flowctl.tui.core.dashboard import Dashboard
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.canvas import Bar
+from flowctl.tui.widgets.panels import Invitation
 
 _OFFER = (
     "This shop has a bottleneck and a step that fails. The tour shows how to find and repair both.",
-    "Everything here is private, and removed when you quit.",
+    "Everything here is private, and removed when you quit. :tour starts the tour later.",
 )
 
 
@@ -70,9 +71,10 @@ class Tour(Bar):
     def offer(self) -> None:
         """Offer the tour."""
         lines = [line(text) for text in _OFFER]
-        self._main.confirm(lines, self._begin, title="Take a tour of one minute?")
+        self._main.open_panel(Invitation("Take a tour of one minute?", lines, self.begin))
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
+        """Show the first step that is not done."""
         self.display = True
         self.follow()
 

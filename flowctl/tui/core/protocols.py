@@ -99,6 +99,14 @@ class Application(Protocol):
     def is_remote(self) -> bool:
         """Whether another person uses it in a browser, who must not use files and programs here."""
 
+    @property
+    def is_developing(self) -> bool:
+        """Whether it shows the instance of `flowctl dev`, which applies each saved file."""
+
+    @property
+    def after_quitting(self) -> str:
+        """What becomes of the daemons when the user quits."""
+
     def refuse_remote(self, what: str) -> None:
         """Refuse what uses files, programs or other clusters of this machine."""
 

@@ -83,5 +83,8 @@ class CommandScreen(PartScreen, Protocol):
     def size(self) -> Size:
         """The size of the screen."""
 
+    def begin_tour(self) -> None:
+        """Show the tour of `flowctl demo`, or how to get to it."""
+
     def reset(self) -> None:
         """Discard all state of the former cluster."""

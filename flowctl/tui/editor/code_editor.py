@@ -13,9 +13,10 @@ from flowctl.config.settings import redact
 from flowctl.errors import Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.embedding import owner
-from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.flow import ProcessorSpec, Socket, SourceKind
 from flowctl.recipe.editing.draft_edits import with_processor
 from flowctl.recipe.load.nodes import is_without_code
+from flowctl.recipe.syntax.functions import SyntaxProblem, functions
 from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import failure_text
@@ -23,7 +24,8 @@ from flowctl.render.calls.trials import failures
 from flowctl.render.networks.changes import changed_lines, with_tone
 from flowctl.services.calls import failing_lines
 from flowctl.services.control import Control
-from flowctl.services.editing import code_files, editing
+from flowctl.services.editing import code_files, editing, project_lines
+from flowctl.services.editing.project_lines import ProjectLine
 from flowctl.services.networks.recipe_files import FileChange
 from flowctl.text.formatting import printable
 from flowctl.tui.commands.action_runner import ActionRunner
@@ -40,6 +42,7 @@ from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
 
 _WITHOUT_CODE = frozenset({"network", "plug", "schedule", "deployment"})
+_SAVING = "flowctl dev applies the file when you save it."
 KINDS = frozenset({*editing.KINDS, "failure"})
 """The kinds of objects that `e` opens."""
 
@@ -92,8 +95,34 @@ class CodeEditor:
             keys = [("ctrl+r", "recipe", partial(_leave_for, recipe))] if recipe else []
             panel = self._processor_editor.edit_code(network, spec, keys, applies=not in_draft)
             self._point_at_failure(panel, target, processor, failing_lines.INLINE)
+        elif self._screen.cockpit.is_developing and spec.source.kind is not SourceKind.GIT:
+            self._open_in_project(target, processor, spec, recipe)
         else:
             self._list_choices(target, processor, spec, recipe)
+
+    def _open_in_project(
+        self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
+    ) -> None:  # fmt: skip
+        """Open the file of the project at the line that failed, or else at the selected task."""
+        screen, tried = self._screen, self._tried_failure(processor)
+
+        def show(found: ProjectLine, remark: Remark) -> None:
+            panel = self._open_file(processor, found.file, _syntax_problem)
+            panel.suggest(remark)
+
+        def read(control: Control) -> None:
+            call = tried or _failure_of(control, target, processor)
+            trace = call.failure.traceback if call and call.failure else ""
+            if call and (found := project_lines.of_failure(spec.source, trace)):
+                screen.call_later(show, found, Remark(failure_text(call), found.number))
+            elif found := project_lines.of_task(
+                spec.source, _socket_of(control, target, processor)
+            ):
+                screen.call_later(show, found, Remark(_SAVING, found.number, Tone.DIM))
+            else:
+                screen.call_later(self._list_choices, target, processor, spec, recipe)
+
+        screen.threads.submit(read, lambda error: screen.report(error.message, Tone.BAD))
 
     def _list_choices(
         self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
@@ -129,11 +158,19 @@ class CodeEditor:
     def _edit_file(
         self, target: Target, processor: Target, spec: ProcessorSpec, file: FileChange
     ) -> None:
+        panel = self._open_file(processor, file, partial(code_problem, spec))
+        inner = re.escape(f"/{file.file.relative_to(spec.source.path)}")
+        self._point_at_failure(panel, target, processor, inner)
+
+    def _open_file(
+        self, processor: Target, file: FileChange, check: Callable[[str], Remark | None]
+    ) -> CodePanel:
         screen, last = self._screen, self._unsaved
+        write = code_files.write if screen.cockpit.is_developing else code_files.save
 
         def save(change: FileChange) -> None:
             self._unsaved = None
-            act = partial(code_files.save, network=processor.network, change=change)
+            act = partial(write, network=processor.network, change=change)
             self._action_runner.carry_out(act, "flowctl apply -")
 
         def confirm(text: str) -> None:
@@ -155,17 +192,20 @@ class CodeEditor:
             if last and (last.file, last.before) == (file.file, file.before)
             else file.before
         )
-        page = Page(
-            f"Code of {spec.name}: {file.file}", text, confirm, check=partial(code_problem, spec)
-        )
-        inner = re.escape(f"/{file.file.relative_to(spec.source.path)}")
-        self._point_at_failure(open_editor(screen, page), target, processor, inner)
+        title = f"Code of {processor.name}: {file.file}"
+        return open_editor(screen, Page(title, text, confirm, check=check))
+
+    def _tried_failure(self, processor: Target) -> Call | None:
+        """Return the first call of a processor that failed in the trial run."""
+        trial = self._screen.trials.get(processor.network)
+        tried = [records.call for records in failures(trial.calls)] if trial else []
+        return next((call for call in tried if owner(call.socket) == processor.name), None)
 
     def _point_at_failure(
         self, panel: CodePanel, target: Target, processor: Target, file: str
     ) -> None:
         """Put the cursor on the line that failed in the trial run, or else last in the network."""
-        screen, trial = self._screen, self._screen.trials.get(processor.network)
+        screen = self._screen
 
         def point(call: Call | None) -> None:
             trace = call.failure.traceback if call and call.failure else ""
@@ -178,9 +218,8 @@ class CodeEditor:
         def read(control: Control) -> None:
             screen.call_later(point, _failure_of(control, target, processor))
 
-        tried = [records.call for records in failures(trial.calls)] if trial else []
-        if own := [call for call in tried if owner(call.socket) == processor.name]:
-            point(own[0])
+        if tried := self._tried_failure(processor):
+            point(tried)
         else:
             screen.threads.submit(read)
 
@@ -237,6 +276,21 @@ def _leave_for(recipe: Callable[[], None], panel: CodePanel) -> None:
     else:
         panel.close()
         recipe()
+
+
+def _syntax_problem(code: str) -> Remark | None:
+    """Return why a text is not Python; a file of a project needs no task."""
+    try:
+        functions(code)
+    except SyntaxProblem as problem:
+        return Remark(problem.reason, problem.line)
+    return None
+
+
+def _socket_of(control: Control, target: Target, processor: Target) -> Socket | None:
+    """Return the selected socket, or that of the selected failure."""
+    own = control.store.flows.sockets(processor.network, processor.name)
+    return next((socket for socket in own if socket.name == target.name.partition(" ")[0]), None)
 
 
 def _no_code(name: str, spec: ProcessorSpec | None) -> Refused:

@@ -201,6 +201,18 @@ class Dialog(Panel):
         self.draw()
 
 
+class Invitation(Dialog):
+    """Offers something that changes nothing, so Enter accepts it."""
+
+    def __init__(self, title: str, lines: Sequence[Line], yes: Callable[[], None]) -> None:
+        super().__init__(lines, yes, "", title, (), lambda _command: None)
+        self.foot = "Enter, y: yes   Esc, n: no"
+
+    def key(self, key: str, character: str | None) -> None:
+        """Handle the answer."""
+        super().key(key, "y" if key == "enter" else character)
+
+
 class TextSheet(Panel):
     """Text to read, such as help or messages; `/` shows only matching lines."""
 
