@@ -17,11 +17,11 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import JOIN, Wait
 from flowctl.model.cluster.evidence import Side, Sides
 from flowctl.model.cluster.rollouts import RolloutState
-from flowctl.text.braille import DOTS_BELOW
+from flowctl.text.braille import line_masks
 from flowctl.text.formatting import duration
 
 _HEADROOM = 1.15
-"""The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
+"""The top of a chart in relation to its greatest value, so that steady traffic does not touch the line above."""
 _CALLS_IN_WORDS = 19
 """Columns from which a rate has its noun."""
 _CHART_IN_LINE = 16
@@ -293,12 +293,11 @@ def _chart(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     values = [*dropwhile(not_, numbers.history)]
     if not values:
         return [*[((" " * width, Role.PLAIN),)] * (height - 1), (("⣀" * width, Role.SCALE),)]
-    top, (left, right) = _HEADROOM * max(values), DOTS_BELOW
-    dots = [max(1, round(4 * height * (value / top))) for value in _spread(values, 2 * width)]
+    scale = (4 * height - 1) / (_HEADROOM * max(values))
+    masks = line_masks(round(scale * value) for value in _spread(values, 2 * width))
     rows = []
     for row in reversed(range(height)):
-        levels = [min(4, max(0, level - 4 * row)) for level in dots]
-        cells = (left[a] | right[b] for a, b in zip(levels[::2], levels[1::2], strict=True))
+        cells = (masks.get((row, column), 0) for column in range(width))
         rows.append("".join(chr(0x2800 + cell) if cell else " " for cell in cells))
     return [((row, Role.RATE),) for row in rows]
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 from flowctl.graph.build import DELAY, Graph
 from flowctl.graph.live import PlugLive
 from flowctl.model.summaries import Trend
-from flowctl.text.braille import PLAIN_DOTS
+from flowctl.text.braille import PLAIN_LINE
 from flowctl.text.formatting import duration
 
 
@@ -87,7 +87,7 @@ def first_fit(width: int, *texts: str) -> str:
 
 def plain(text: str) -> str:
     """Return a text in ASCII; unknown characters become question marks."""
-    return text.translate(_PLAIN).translate(PLAIN_DOTS).encode("ascii", "replace").decode()
+    return text.translate(_PLAIN).translate(PLAIN_LINE).encode("ascii", "replace").decode()
 
 
 def cut(text: str, width: int) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.graph.cursor import Item
 from flowctl.tui.views.graph import Graph
-from tests import sample_applications, screen
+from tests import sample_applications, screen, stores
 from tests.sample_applications import FAILING, HEAVY, UNUSED
 from tests.screen import Home, Screen
 
@@ -116,3 +116,19 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -
         await shown.until_shows("KeyError")
 
     home.play(play, size=(80, 24))
+
+
+def test_panels_state_no_other_count_than_the_card(home: Home) -> None:
+    sample_applications.saas(home.control)
+    letters = f"saas.{FAILING}.dead"
+    home.control.broker.publish([stores.outgoing(f"late{n}", letters) for n in range(2)])
+
+    async def play(shown: Screen) -> None:
+        view = await open_graph(shown, "saas")
+        view.go_to(Item(FAILING))
+        for text in ("7 dead letters", "dead letters 7", "retry all 7", "KeyError"):
+            await shown.until_shows(text)
+        assert not re.search(r"\b5 calls|all 5|letters 5", shown.text)
+        assert "⣿" not in shown.text
+
+    home.play(play, size=(200, 50))

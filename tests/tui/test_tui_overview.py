@@ -120,7 +120,7 @@ def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
         assert "lease" not in screen.text
         host = next(line for line in screen.lines() if "CPU  71%" in line)
         assert set("▁▂▃▄▅▆▇█").intersection(host.partition("CPU")[2].partition("mem")[0])
-        await screen.until_shows("■ calls")
+        await screen.until_shows("━ calls")
 
     busy.play(play, size=(120, 50))
 

@@ -18,6 +18,16 @@ def cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:
     """Return a sentence such as `all 214 have country=CH; 2% of the others do`."""
     some = "all" if cause.failed == failed.compared else f"{cause.failed:,} of"
     calls = f"{some} {failed.compared:,}{' sampled' * failed.is_sample}"
+    return _comparison(calls, cause, successful)
+
+
+def uncounted_cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:
+    """Return a sentence such as `all have country=CH; 2% of the others do`, to show beside a newer count."""
+    some = "all" if cause.failed == failed.compared else _share(cause.failed, failed.compared)
+    return _comparison(f"{some} sampled" if failed.is_sample else some, cause, successful)
+
+
+def _comparison(calls: str, cause: Cause, successful: SampleSize) -> str:
     verb = "do" if any(part.subject == "input" for part in cause.conditions) else "did"
     others = f"{_share(cause.successful, successful.compared)} of the {'sampled ' * successful.is_sample}"
     return f"{calls} {conditions_text(cause.conditions)}; {others}others {verb}"

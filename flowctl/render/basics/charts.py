@@ -1,11 +1,10 @@
-"""Charts for a terminal: areas and lines of braille, sparklines and gauges, and the same in plain ASCII.
+"""Charts for a terminal: lines of braille, sparklines and gauges, and the same in plain ASCII.
 
 Pure. None is a missing measurement.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from math import floor, log, log10
@@ -16,7 +15,7 @@ from flowctl.render.basics import text_width
 from flowctl.render.basics.boxes import centered, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells, line
 from flowctl.render.basics.tones import Tone
-from flowctl.text.braille import DOTS_BELOW
+from flowctl.text.braille import line_masks
 from flowctl.text.formatting import NOTHING, clock_time, count, duration, printable, size
 
 Values = Sequence[float | None]
@@ -118,7 +117,7 @@ def title_of(name: str) -> str:
 def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> list[Line]:
     """Return a chart in exactly `height` lines of `width` cells.
 
-    The first series and failures are areas, the others lines. The legend has the latest values. In fewer
+    Each series is a line. The legend has the latest values. In fewer
     than `LEAST_HEIGHT` lines, each series is a labelled sparkline.
 
     >>> noon = datetime(2026, 1, 1, 12).astimezone()
@@ -128,9 +127,9 @@ def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> 
     >>> for row in draw(found, 26, 6, ascii_only=True): print(row.text.rstrip())
     # out 2/s  * in 4/s
     4/s+                 *****
-       |       ***********####
-       |********##############
-      0+######################
+       |       ###############
+       |#######
+      0+
         12:00:00      12:00:20
     """
     if not chart.series:
@@ -225,7 +224,7 @@ def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
     """Return the mark, name and latest value of each series, in as many lines as they need."""
     entries = [
         [
-            Span(f"{_PLAIN_MARKS[n % 4] if ascii_only else '━' if n else '■'} ", row.tone),
+            Span(f"{_PLAIN_MARKS[n % 4] if ascii_only else '━'} ", row.tone),
             Span(f"{printable(row.series.name)} ", Tone.DIM),
             Span(format_value(row.series.last, row.unit), Tone.STRONG),
         ]
@@ -252,7 +251,7 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
     margin = max(map(len, labels.values()))
     cells = width - margin - 1
     grid = [[(" ", Tone.PLAIN)] * cells for _ in range(lines)]
-    for number, row in enumerate(rows):
+    for number, row in reversed([*enumerate(rows)]):  # the main series is in front
         _paint(grid, row, _PLAIN_MARKS[number % 4] if ascii_only else "", is_first=not number)
     tick, rail = "+|" if ascii_only else "┤│"
     drawn = [
@@ -270,24 +269,17 @@ def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first
     """Draw a series over the others, in braille or with an ASCII mark."""
     across, up = (1, 1) if mark else (2, 4)
     dots = len(grid) * up
-    masks: dict[tuple[int, int], int] = defaultdict(int)
-    before: int | None = None
-    zero = _level(-row.low, row.top - row.low, dots - 1)
-    is_filled = is_first or row.tone is Tone.ERROR_LINE
-    for x, value in enumerate(_stretch(row.series.values, len(grid[0]) * across)):
-        level = None if value is None else _level(value - row.low, row.top - row.low, dots - 1)
-        if level is not None and (is_first or value):  # a line of zeros would hide the first series
-            low, high = sorted((level, zero if is_filled else level if before is None else before))
-            below, first, last = DOTS_BELOW[x % 2], low // up, high // up
-            for y in range(first, last + 1):
-                upper = below[high % 4 + 1 if y == last else 4]
-                masks[y, x // across] |= upper - below[low % 4] if y == first else upper
-        before = level
-    for (y, x), mask in masks.items():
-        # A cell has one tone. A line keeps the edge of an area, and is a gap within it.
-        drawn = ord(grid[-1 - y][x][0]) - 0x2800
-        kept = drawn if 0 < drawn < 0xFF and not is_filled else 0
-        grid[-1 - y][x] = mark or chr(0x2800 + (mask | kept)), row.tone
+    levels = [
+        # A line of zeros would be mistaken for the first series.
+        None
+        if value is None or not (is_first or value)
+        else _level(value - row.low, row.top - row.low, dots - 1)
+        for value in _stretch(row.series.values, len(grid[0]) * across)
+    ]
+    for (y, x), mask in line_masks(levels, across, up).items():
+        # A cell has one tone, but keeps the dots of the lines that cross it.
+        crossing = max(0, ord(grid[-1 - y][x][0]) - 0x2800)
+        grid[-1 - y][x] = mark or chr(0x2800 + (mask | crossing)), row.tone
 
 
 def _stretch(values: Values, number: int) -> list[float | None]:

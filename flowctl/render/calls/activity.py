@@ -10,12 +10,13 @@ from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.values import MAX_LISTED_INPUT, Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
+from flowctl.planning.causes.sentences import uncounted_cause_text
 from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import body_text, failure_text, is_text
 from flowctl.render.calls.failures import traceback_lines
-from flowctl.text.formatting import clock_time, duration, one_line, plural, printable, size
+from flowctl.text.formatting import clock_time, duration, one_line, percent, printable, size
 
 _SIGNS = {
     CallStatus.FINISHED: ("✓", Tone.GOOD),
@@ -74,16 +75,22 @@ def _preview(given: Value, width: int) -> str:
 def failure_lines(
     failures: Sequence[tuple[LatestFailure, Explanation | None]], width: int, height: int
 ) -> list[Line]:
-    """Return error, causes, input and traceback of each failure; the innermost frame of the first is within `height`."""
-    return [row for failure in failures for row in (*_failure(*failure, width, height), EMPTY)][:-1]
+    """Return error, causes, input and traceback of each failure; the innermost frame of the first is within `height`.
+
+    The card has the present number of failures. These were read earlier, so they state only their shares.
+    """
+    total = sum(latest.calls for latest, _ in failures)
+    blocks = (_failure(latest, causes, total, width, height) for latest, causes in failures)
+    return [row for block in blocks for row in (*block, EMPTY)][:-1]
 
 
 def _failure(
-    latest: LatestFailure, explained: Explanation | None, width: int, height: int
+    latest: LatestFailure, explained: Explanation | None, total: int, width: int, height: int
 ) -> Iterator[Line]:
     call, is_low = latest.call, height < 10
     error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
-    about = f"{plural(latest.calls, 'call')}, last {_time(call)}, {call.socket}"
+    share = f"{percent(latest.calls, total)} of the failures, " if latest.calls < total else ""
+    about = f"{share}last {_time(call)}, {call.socket}"
     whole = (
         pretty(latest.given, most=_INPUT_BYTES).splitlines()
         if latest.given
@@ -91,10 +98,10 @@ def _failure(
     )
     joined = " ".join(row.strip() for row in whole).replace("{ ", "{").replace(" }", "}")
     given = one_line(joined, max(8, width * max(1, height // 5) - 8))
-    causes = explained.causes[: 1 if is_low else None] if explained else ()
+    causes = _causes(explained)[: 1 if is_low else None] if explained else ()
     head = [
         *error,
-        *(row for one in causes for row in wrap_words(line((one.sentence, Tone.STRONG)), width)),
+        *(row for one in causes for row in wrap_words(line((one, Tone.STRONG)), width)),
         *([] if is_low else [line((about, Tone.DIM)), EMPTY]),
         *wrap_words(line(("input ", Tone.TITLE), given), width),
         *([] if is_low else [EMPTY]),
@@ -112,6 +119,11 @@ def _failure(
     if len(given) < len(joined):
         yield from (EMPTY, line(("whole input", Tone.TITLE)))
         yield from (row for text in whole[:_INPUT_LINES] for row in wrap_words(line(text), width))
+
+
+def _causes(explained: Explanation) -> list[str]:
+    sizes = explained.failed, explained.successful
+    return [uncounted_cause_text(cause, *sizes) for cause in explained.causes]
 
 
 def _fitted(row: Line, width: int) -> list[Line]:

@@ -157,6 +157,8 @@ class PanelledView(DraftedView, Dashboard):
         self.pace(has_changed=not is_same, at_rest=at_rest)
         # The errors name the number of dead letters, and a slow read must not leave those of another object.
         self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
+        if not is_same:  # they end at the counts of the card
+            self._sheets["charts"].draw()
         if not stale:
             self._poll(ticks=1)
 

@@ -10,6 +10,7 @@ from math import isclose
 
 from msgspec.structs import replace
 
+from flowctl.graph.live import ProcessorLive
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Topology
@@ -180,6 +181,13 @@ class SelectionPanels:
 
     def _charts(self, width: int, height: int) -> list[Line]:
         if found := self.feeds["charts"].value:
+            seen = self._view.seen
+            if (
+                seen
+                and (numbers := seen.reading.overlay.of(self._target.name))
+                and self._target.kind != "plug"
+            ):
+                found = [_ending_with(chart, numbers) for chart in found]
             found = [*map(_without_blips, found)]
             found = [*map(_essential, found)] if width < _ROOMY else found
             return charts.stack(found, width, height, ascii_only=self._is_ascii)
@@ -235,6 +243,18 @@ class SelectionPanels:
     @property
     def _is_ascii(self) -> bool:
         return self._view.main_screen.cockpit.ascii
+
+
+def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
+    """Return a chart whose counts end at those of the card: its last sample is some seconds old."""
+    counts = {"waiting": numbers.waiting, "dead letters": numbers.dead_letters}
+    series = (
+        replace(item, values=(*item.values[:-1], counts[item.name]))
+        if item.name in counts
+        else item
+        for item in chart.series
+    )
+    return replace(chart, series=tuple(series))
 
 
 def _without_blips(chart: Chart) -> Chart:

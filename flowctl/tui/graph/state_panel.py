@@ -196,7 +196,7 @@ class Selected:
 
     def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
         spec, activity = processor.spec, self.activity
-        yield _load(processor, numbers)
+        yield from _load(processor, numbers)
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
         if sides := numbers.sides:
@@ -229,14 +229,16 @@ class Selected:
         yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
 
 
-def _load(processor: Processor, numbers: ProcessorLive) -> tuple[str, Span]:
+def _load(processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
     """Return the concurrency of a processor and its use, or the part of it that a task uses."""
+    used = "" if numbers.utilisation is None else f"{numbers.utilisation:.0%}"
     if numbers.is_task:
-        share = "" if numbers.utilisation is None else f", takes {numbers.utilisation:.0%} of it"
-        return "processor", Span(f"{processor.name}{share}")
-    busy = "" if numbers.utilisation is None else f", {100 * numbers.utilisation:.0f}% busy"
-    running = "?" if numbers.running is None else numbers.running
-    return "concurrency", Span(f"{running} of {numbers.desired}{busy}")
+        yield "processor", Span(f"{processor.name}, concurrency {numbers.desired}")
+        yield "share", Span(used and f"{used} of its time")
+    else:
+        running = "?" if numbers.running is None else numbers.running
+        busy = used and f", {used} busy"
+        yield "concurrency", Span(f"{running} of {numbers.desired}{busy}")
 
 
 def _canary(sides: Sides) -> Note:

@@ -48,7 +48,7 @@ class Graph(PanelledView):
     one_network = takes = True
     signs = (
         ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),
-        ("⣠⣴⣶ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
+        ("⣀⠔⠒ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
         ("✗", "dead letters, recent failures, or it cannot start"),
         ("▲", "all executors busy, bottleneck, or held by its rate limit"),
         ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),

@@ -47,7 +47,7 @@ def card(numbers: ProcessorLive, width: int, height: int) -> list[str]:
 
 
 def test_card_shows_state_traffic_and_load() -> None:
-    assert card(CALM, 18, 3) == ["● 3 running", "⣤⣤⣴⣶⣶   14/s   2ms", "■■■■····  50% busy"]
+    assert card(CALM, 18, 3) == ["● 3 running", "⠤⠤⠜⠉⠉   14/s   2ms", "■■■■····  50% busy"]
 
 
 def test_troubles_replace_the_load_and_then_the_chart() -> None:

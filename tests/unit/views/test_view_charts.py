@@ -50,9 +50,9 @@ def test_few_values_fill_the_width_between_axes_with_units_and_times() -> None:
     legend, *plot, times = (
         line.text for line in charts.draw(chart_of([0, 0.1, 0.2], unit=Unit.SECONDS), 30, 5)
     )
-    assert legend.rstrip() == "■ s0 200ms"
+    assert legend.rstrip() == "━ s0 200ms"
     assert (plot[0][:6], plot[-1][:7]) == ("200ms┤", "    0┤⣀")
-    assert [row[-1] for row in plot] == ["⣿"] * 3
+    assert [row[-1] for row in plot] == ["⠉", " ", " "]
     assert times.split() == [f"{at.astimezone():%T}" for at in (NOON, NOON + timedelta(minutes=2))]
 
 
@@ -60,7 +60,7 @@ def test_negative_numbers_are_below_zero() -> None:
     rows = [line.text for line in charts.draw(chart_of([-2, None, 2]), 23, 5, ascii_only=True)]
     assert rows[1:4] == [
         " 2+               #####",
-        "  |#####          #####",
+        "  |                    ",
         "-2+#####               ",
     ]
 
