@@ -7,14 +7,16 @@ The only state stored elsewhere is how many values of a list have arrived.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass
+from itertools import product
 
 import msgspec
 
 from flowctl import decoding
 from flowctl.model.calls.canvas import (
     BOUND,
+    Canvas,
     Funnel,
     Node,
     Parallel,
@@ -30,6 +32,8 @@ from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.references import split_list, whole_reference
 
 _EMPTY = b"[]"
+_Link = tuple[str, str]
+"""A socket, and one that runs after it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,3 +269,31 @@ def describe_path(program: Node, path: Path) -> str:
         words.append(f"{name_of(node)}{'.final' if is_final else f'[{index}]'}")
         node = _child(node, index)
     return f"{'.'.join(words)} ({name_of(node)})" if words else name_of(node)
+
+
+def links_of(canvas: Canvas) -> tuple[_Link, ...]:
+    """Return the links of a composition, also those from the task that returned it to its first steps.
+
+    A canvas of a recipe has none: the graph draws it from its declaration.
+    """
+    if canvas.exit and not canvas.is_returned:
+        return ()
+    found: set[_Link] = set()
+    _add_links(canvas.program, {canvas.name} if canvas.is_returned else set(), found)
+    prefix = f"{canvas.network}/"
+    return tuple(sorted((one.removeprefix(prefix), two.removeprefix(prefix)) for one, two in found))
+
+
+def _add_links(node: Node, before: Set[str], found: set[_Link]) -> Set[str]:
+    """Add the links of a node that runs after the sockets `before`; return the sockets at which it ends."""
+    if isinstance(node, Step):
+        found.update(product(before, [node.socket]))
+        return {node.socket}
+    if isinstance(node, Pipeline):
+        for step in node.steps:
+            before = _add_links(step, before, found)
+        return before
+    if not isinstance(node, Parallel | Funnel):
+        return _add_links(node.step, before, found)
+    ends = {end for branch in node.branches for end in _add_links(branch, before, found)} or before
+    return _add_links(node.final, ends, found) if isinstance(node, Funnel) else ends

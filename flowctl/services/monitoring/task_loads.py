@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.graph.live import SILENT, STALLED, ProcessorLive
+from flowctl.model.cluster import queue_ages
 from flowctl.model.cluster.charts import Traffic, percentiles
+from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import TaskLoad
-from flowctl.planning import queue_ages
-from flowctl.planning.queue_ages import Arrival, oldest_arrival
 from flowctl.services.control import Control
 from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import Reading, group_by

@@ -20,7 +20,7 @@ from flowctl.model.calls.commits import Committed, Finished, Known
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning.canvas_links import links_of
+from flowctl.planning.canvas import links_of
 from flowctl.state.calls.call_owners import end_claims
 from flowctl.state.calls.call_rows import (
     COLUMNS,

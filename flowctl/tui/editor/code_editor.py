@@ -24,8 +24,10 @@ from flowctl.render.calls.trials import failures
 from flowctl.render.networks.changes import changed_lines, with_tone
 from flowctl.services.calls import failing_lines
 from flowctl.services.control import Control
-from flowctl.services.editing import code_files, editing, project_lines
-from flowctl.services.editing.project_lines import ProjectLine
+from flowctl.services.editing import code_files, editing
+from flowctl.services.local import project_lines
+from flowctl.services.local.project_lines import ProjectLine
+from flowctl.services.networks import sockets
 from flowctl.services.networks.recipe_files import FileChange
 from flowctl.text.formatting import printable
 from flowctl.tui.commands.action_runner import ActionRunner
@@ -289,7 +291,7 @@ def _syntax_problem(code: str) -> Remark | None:
 
 def _socket_of(control: Control, target: Target, processor: Target) -> Socket | None:
     """Return the selected socket, or that of the selected failure."""
-    own = control.store.flows.sockets(processor.network, processor.name)
+    own = sockets.list_sockets(control, processor.network, processor.name)
     return next((socket for socket in own if socket.name == target.name.partition(" ")[0]), None)
 
 

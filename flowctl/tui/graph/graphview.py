@@ -214,7 +214,7 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         near = drawn.zoom if drawn else Zoom.CARDS
         new_zoom = Zoom(max(0, min(near + step, Zoom.SOCKETS)))
-        if new_zoom is near:
+        if new_zoom is self.zoom:
             self.main_screen.show_message(
                 "already at the closest zoom; Enter opens the object"
                 if step > 0

@@ -36,7 +36,10 @@ _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
 
 
 def _zoom_words(drawn: RenderedGraph) -> str:
-    return plural(len(drawn.graph.vertices), "task") if drawn.graph.of_tasks else _WORDS[drawn.zoom]
+    """Return the zoom that the user chose, or else the number of tasks of an application."""
+    if drawn.request.zoom is not None:
+        return _WORDS[drawn.zoom]
+    return plural(len(drawn.graph.vertices), "task") if drawn.graph.of_tasks else ""
 
 
 class Graph(PanelledView):
@@ -186,8 +189,8 @@ class Graph(PanelledView):
             found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
         if self.trial:
             found += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
-        if drawn.request.zoom is not None or drawn.graph.of_tasks:
-            found.append(Span(f" as {_zoom_words(drawn)}", Tone.DIM))
+        if words := _zoom_words(drawn):
+            found.append(Span(f" as {words}", Tone.DIM))
         if not self.network and seen.networks > 1:
             found.append(Span(f" (1 of {seen.networks} networks, @ selects)", Tone.DIM))
         if drawn.request.focus:

@@ -13,8 +13,8 @@ from flowctl.graph import cards
 from flowctl.graph.live import STALLED, ProcessorLive, with_state
 from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
+from flowctl.model.cluster.queue_ages import oldest_arrival
 from flowctl.model.cluster.reports import Sample
-from flowctl.planning.queue_ages import oldest_arrival
 from flowctl.presenters.task_loads import TaskTable
 from flowctl.services.monitoring import checks, flow_graphs
 from flowctl.services.monitoring.task_loads import TaskMeter, by_urgency
