@@ -233,7 +233,8 @@ def headline(numbers: ProcessorLive, trigger: str = "") -> Fact:
         pace = f"{rate(numbers.rate)}/s"
         return own._replace(wordings=(f"{pace} {_mean(numbers.seconds)}", pace))
     if trigger and own.role is Role.DIM:
-        return own._replace(wordings=(trigger, trigger.partition(" ")[0], *own.wordings))
+        shorter = trigger.removeprefix("cron "), trigger.partition(" ")[0]
+        return own._replace(wordings=(trigger, *shorter, *own.wordings))
     return own
 
 

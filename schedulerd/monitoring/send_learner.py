@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from flowctl.model.calls.call_events import Attempt
+from flowctl.model.calls.call_totals import OUTCOMES
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 
@@ -38,7 +39,9 @@ class SendLearner:
             if attempt.outputs:
                 self._senders[attempt.call] = network, attempt.socket
             self._linked.update(((network, one), (network, two)) for one, two in attempt.links)
-            if attempt.parent and not (attempt.plug or attempt.replays or attempt.is_step):
+            # Only its last attempt shows whether a call is a step.
+            is_sent = attempt.status in OUTCOMES and not attempt.is_step
+            if is_sent and attempt.parent and not attempt.plug and not attempt.replays:
                 self._sent.add((attempt.parent, network, attempt.socket))
 
     def run(self, now: datetime, sockets: Iterable[Socket]) -> None:

@@ -128,7 +128,7 @@ def test_panels_state_no_other_count_than_the_card(home: Home) -> None:
         view.go_to(Item(FAILING))
         for text in ("7 dead letters", "dead letters 7", "retry all 7", "KeyError"):
             await shown.until_shows(text)
-        assert not re.search(r"\b5 calls|all 5|letters 5", shown.text)
+        assert not re.search(r"5 calls,|all 5|letters 5", shown.text)
         assert "⣿" not in shown.text
 
     home.play(play, size=(200, 50))

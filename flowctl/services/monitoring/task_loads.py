@@ -128,7 +128,8 @@ def by_urgency(tasks: Sequence[TaskLoad]) -> list[TaskLoad]:
         for place, (_, n) in enumerate(sorted(affected)):
             places[n] = min(places[n], place)
 
-    def urgency(n: int) -> tuple[bool, int, float]:
-        return tasks[n].verdict != _BOTTLENECK, places[n], -(tasks[n].share or 0.0)
+    def urgency(n: int) -> tuple[bool, int, int, float]:
+        task = tasks[n]
+        return task.verdict != _BOTTLENECK, places[n], -task.failures, -(task.share or 0.0)
 
     return [tasks[n] for n in sorted(range(len(tasks)), key=urgency)]

@@ -313,6 +313,6 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         outcome.traceparent,
         outcome.input_size,
         call.version,
-        bool(outcome.pointer),
+        bool(outcome.pointer or (outcome.launch and outcome.launch.canvas.outer)),
         links_of(outcome.launch.canvas) if outcome.launch else (),
     )

@@ -13,7 +13,9 @@ from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import replays
 from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
+from schedulerd.monitoring.send_learner import SendLearner
 from tests.composing_app import SOURCE
 
 
@@ -142,6 +144,24 @@ def test_statistics_count_each_function_once(flow, shop):
     events = flow._control.store.dump()["event"]
     notes = [event["note"] for event in events if event["kind"] == BATCH]
     assert totals_of(a for note in notes for a in unpack(note).attempts)["finished"] == 3
+
+
+def test_graph_has_each_step_after_its_predecessor_and_counts_it_once(shop):
+    with LocalFlow() as flow:
+        shop.checkout.call(shop.Order(1, ["tea"]))
+        control, learner = flow._control, SendLearner(flow._control)
+        for event in control.store.dump()["event"]:
+            if event["kind"] == BATCH:
+                learner.count(event["network"], unpack(event["note"]).attempts)
+        topology = control.store.flows.topology(shop.app.name)
+        learner.run(control.clock.now(), topology.sockets)
+        assert flow_graphs.with_sends(control, topology).sends == (
+            ("tasks.checkout", "tasks.price"),
+            ("tasks.price", "tasks.total"),
+            ("tasks.total", "bank.charge"),
+        )
+        tasks = flow_graphs.measure(control, topology).overlay.sockets
+        assert tasks["tasks.total"].rate == tasks["bank.charge"].rate > 0
 
 
 def test_composing_call_keeps_the_duration_of_its_function(shop):
