@@ -68,8 +68,8 @@ def help_lines(
 
 
 def _view_order(key: str) -> str:
-    """Sort views by their digits; the monitor follows the graph, and the menu is last."""
-    return {"%": "3%", "0": "a"}.get(key, key)
+    """Sort views by their digits; the monitor follows the graph, and the tasks and the menu are last."""
+    return {"%": "3%", "#": "9#", "0": "a"}.get(key, key)
 
 
 def tabs(cockpit: Application, current: str) -> list[Tab]:
