@@ -8,7 +8,7 @@ from enum import StrEnum
 from flowctl.graph.build import DELAY, Graph
 from flowctl.graph.live import PlugLive
 from flowctl.model.summaries import Trend
-from flowctl.text.braille import PLAIN_DOTS
+from flowctl.text.braille import PLAIN_LINE
 from flowctl.text.formatting import duration
 
 
@@ -31,6 +31,8 @@ _PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·◷", "^v>~*ooo
 
 def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
     """Return the width of all edge labels in cells."""
+    if graph.of_tasks and not any(edge.is_plug for edge in graph.edges):
+        return 0  # only plugs have numbers
     if live:
         return (_ON_LINE if flat else _BESIDE_LINE)[level]
     return min(_STILL[level], max((len(edge.title) for edge in graph.edges), default=0))
@@ -85,7 +87,7 @@ def first_fit(width: int, *texts: str) -> str:
 
 def plain(text: str) -> str:
     """Return a text in ASCII; unknown characters become question marks."""
-    return text.translate(_PLAIN).translate(PLAIN_DOTS).encode("ascii", "replace").decode()
+    return text.translate(_PLAIN).translate(PLAIN_LINE).encode("ascii", "replace").decode()
 
 
 def cut(text: str, width: int) -> str:

@@ -153,6 +153,13 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if self.cockpit.ticks:
             self.set_interval(1.0, self.tick)
 
+    def begin_tour(self) -> None:
+        """Show the tour of `flowctl demo`, or how to get to it."""
+        if self.tour is None:
+            self.show_message("the tour needs its example; run flowctl demo in a shell", Tone.WARN)
+        else:
+            self.tour.begin()
+
     def on_unmount(self) -> None:
         """End the functions that run on this machine."""
         self.trial_runner.cancel()
@@ -216,6 +223,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def _hints(self) -> list[tuple[str, str]]:
         view, target = self.view, self.view.target()
         useless = {"quit" if self.history.can_go_back else "back", f"look.{view.word}"}
+        useless.add(f"view.{view.word}")
         useless |= self.cockpit.denied
         if "pick" not in view.scopes:
             useless |= {"beside", "look.open", "look.describe"}

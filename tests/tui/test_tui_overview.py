@@ -51,7 +51,8 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
         )
         assert "3 dead letters in orders.mail.send.dead" in text
         assert (
-            "of orders/enrich failed in the last minute, the last with ValueError: no price" in text
+            "of orders/enrich.one failed in the last minute, the last with ValueError: no price"
+            in text
         )
         assert screen.text.index("✗ orders/mail") < screen.text.index("▲ ")
 
@@ -119,7 +120,7 @@ def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
         assert "lease" not in screen.text
         host = next(line for line in screen.lines() if "CPU  71%" in line)
         assert set("▁▂▃▄▅▆▇█").intersection(host.partition("CPU")[2].partition("mem")[0])
-        await screen.until_shows("■ calls")
+        await screen.until_shows("━ calls")
 
     busy.play(play, size=(120, 50))
 
