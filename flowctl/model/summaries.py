@@ -192,6 +192,8 @@ class TaskLoad(Struct, frozen=True, kw_only=True):
     """Whether `oldest_seconds` is only a lower bound."""
     share: float | None
     """Its part of the time of its processor's executors, 0 to 1."""
+    paused: bool = False
+    """Whether the task itself is paused, whatever its processor is."""
 
 
 class JoinRow(Struct, frozen=True):

@@ -44,8 +44,8 @@ def is_expression(text: str) -> bool:
 def read(text: str) -> Node:
     """Return the tree of an expression.
 
-    >>> read("a.x | b.y(2)")
-    Pipeline(steps=(Step(socket='a.x', args='', named=''), Step(socket='b.y', args='[2]', named='')))
+    >>> [(step.socket, step.args) for step in read("a.x | b.y(2)").steps]
+    [('a.x', ''), ('b.y', '[2]')]
 
     Raises:
         InvalidInput: it is none; the message says where.

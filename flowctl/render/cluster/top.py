@@ -83,6 +83,7 @@ TASKS = (
     Field("network"),
     Field("concurrency", right=True, wide=True),
     Field("is_older", wide=True),
+    Field("paused", wide=True),
 )
 """Narrow screens lose the last columns, so the figures come first."""
 

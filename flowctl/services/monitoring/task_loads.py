@@ -72,6 +72,7 @@ class TaskMeter:
                 failures=recent.failed, dead=numbers.dead_letters, p50=p50, p95=p95,
                 waiting=waiting if reading.broker else None, oldest_seconds=_age(oldest, now),
                 is_older=bool(oldest and oldest.is_earlier), share=numbers.utilisation,
+                paused=socket.paused,
             )  # fmt: skip
 
 
