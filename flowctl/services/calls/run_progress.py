@@ -14,7 +14,7 @@ from contextlib import suppress
 from flowctl.errors import Denied, NotFound, Refused, Unavailable
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE
+from flowctl.model.calls.canvas import COMPLETE, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.ids import CallId
@@ -236,9 +236,17 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
         recorded = [plug for plug in recorded if plug.name not in used]
     processors = {(network, socket.partition(".")[0]) for network, socket in senders}
     canvases = [place for place in processors & specs.keys() if specs[place].canvas]
-    return {plug.queue for plug in recorded} | {
-        socket_queue(*place, COMPLETE) for place in canvases
-    }
+    ends = {socket_queue(*place, COMPLETE) for place in canvases}
+    composing = renamed_queues.present_sockets(control, _composing(found)).values()
+    ends |= {".".join(place) for place in composing if is_recorded(*place)}
+    return {plug.queue for plug in recorded} | ends
+
+
+def _composing(found: Sequence[Call]) -> list[Call]:
+    """Return the tasks that have returned a composition, whose outcome returns to their own queue."""
+    ids = {call.id for call in found}
+    tasks = (call for call in found if call.outputs and "." in call.socket)
+    return [call for call in tasks if place_id(call.id, (0,)) in ids]
 
 
 def _source_place(plug: Plug) -> tuple[str, str]:

@@ -20,6 +20,7 @@ from flowctl.model.calls.canvas import (
     Breakage,
     Canvas,
     Funnel,
+    Node,
     Path,
     Pipeline,
     Pointer,
@@ -354,10 +355,16 @@ class Canvases:
     def _expect_no_more(self, canvas: Canvas, path: Path) -> None:
         """Record that the steps after a failed one will not start: runs wait for started ones only."""
         for depth, index in enumerate(path):
-            node, call_id = at(canvas.program, path[:depth]), place_id(canvas.id, path[:depth])
-            if isinstance(node, Pipeline | Funnel):
-                last = index if isinstance(node, Pipeline) else max(index, len(node.branches) - 1)
-                update(self._database, CallRow, [CallRow.id == call_id], outputs=last + 1)
+            if unstarted := _steps_after(at(canvas.program, path[:depth]), index):
+                pattern = CallRow.id == place_id(canvas.id, path[:depth])
+                update(self._database, CallRow, [pattern], outputs=CallRow.outputs - unstarted)
+
+    def _expect_all(self, canvas: Canvas, paths: Collection[Path]) -> None:
+        """Undo `_expect_no_more` for the patterns at these paths; the root also counts sends and reports."""
+        for path in paths:
+            if path and isinstance(node := at(canvas.program, path), Pipeline | Funnel):
+                pattern = CallRow.id == place_id(canvas.id, path)
+                update(self._database, CallRow, [pattern], outputs=len(children(node)))
 
     def _clear_failures(self, canvas: Canvas, paths: Sequence[Path]) -> None:
         """Remove the failures of branches; a pattern without failures is running again."""
@@ -375,15 +382,24 @@ class Canvases:
             self._database, CallRow, is_closed,
             status=CallStatus.WAITING, finished_at=None, duration=None,
         )  # fmt: skip
+        self._expect_all(canvas, whole)
         if left:
             return
         update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=False)
         is_failed = [CallRow.id == canvas.id, CallRow.status == CallStatus.FAILED]
+        unstarted = _steps_after(canvas.program, paths[0][0]) if paths[0] else 0
         update(
-            self._database, CallRow, is_failed,
+            self._database, CallRow, is_failed, outputs=CallRow.outputs + unstarted,
             status=CallStatus.WAITING, finished_at=None, failure=None, error="",
         )  # fmt: skip
         self._close_reports(canvas)
+
+
+def _steps_after(node: Node, index: int) -> int:
+    """Return how many steps of a pattern do not start if one of them fails."""
+    if isinstance(node, Pipeline):
+        return len(node.steps) - index - 1
+    return int(isinstance(node, Funnel) and index < len(node.branches))
 
 
 def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:

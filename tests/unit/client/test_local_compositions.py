@@ -12,7 +12,7 @@ from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import replays
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls.run_progress import RunProgress, missing_calls
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
@@ -297,3 +297,12 @@ def test_a_task_is_removed_with_its_failed_step(flow, shop):
 def test_an_empty_list_of_branches_is_a_composition(flow, shop):
     assert parallel([]).then(shop.summary).call() == []
     assert (parallel([]) | shop.summary).call() == []
+
+
+def test_every_call_of_a_composition_is_counted_before_and_after_its_retry(flow, shop, tmp_path):
+    handle = shop.split.send([shop.Order(1, ["pot", "tea"])])
+    flow.failures()
+    assert missing_calls(handle.trace()) == 0
+    repair(flow, tmp_path)
+    assert flow.results(shop.summary) == [["1: 5.5"]]
+    assert missing_calls(handle.trace()) == 0

@@ -15,7 +15,9 @@ from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.queue_ages import oldest_arrival
 from flowctl.model.cluster.reports import Sample
+from flowctl.model.states import Desired
 from flowctl.presenters.task_loads import TaskTable
+from flowctl.services.cluster import socket_pauses
 from flowctl.services.monitoring import checks, flow_graphs
 from flowctl.services.monitoring.task_loads import TaskMeter, by_urgency
 from tests import sample_applications, screen
@@ -122,3 +124,10 @@ def test_finding_of_the_alert_about_failures_names_the_tasks(control) -> None:
         in finding.text
     )
     assert (finding.processor, count) == ("tasks", 7)
+
+
+def test_the_table_shows_which_task_is_paused(control):
+    sample_applications.orders(control)
+    socket_pauses.write(control, "orders", "tasks.charge", Desired.PAUSED)
+    paused = [task for task in TaskMeter().measure(control) if task.paused]
+    assert [(task.name, task.verdict) for task in paused] == [("tasks.charge", "paused")]
