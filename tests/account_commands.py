@@ -16,7 +16,7 @@ OPEN = """
     demo; dev; init; help; recover
     config view; config path; context ls; context show; context use; context add; context import; context rm
     host install; host upgrade; host status; host remove; host passwd
-    resident settle; resident look; resident leave; resident passwd
+    resident settle; resident look; resident leave; resident passwd; resident try
     service install; service uninstall; service status; user rm
     rollout status; rollout promote; rollout abort
 """

@@ -72,7 +72,7 @@ def followed(previous: PreviousRelease, net: Stage) -> Iterator[Path]:
     """The output of its `flowctl logs --follow`, which runs on; after the migration it would not start."""
     command = [*previous.python, "-m", "flowctl", "logs", "--follow", "-o", "jsonl"]
     file, env = net.cluster.home / "followed", previous.env(with_logs(net.cluster, "follower"))
-    until(net.control.store.fleet.agents, "the agent runs")
+    until(net.control.store.hosts.agents, "the agent runs")
     with file.open("wb") as output, subprocess.Popen(command, env=env, stdout=output) as follower:
         try:
             until(file.read_text, "the first lines")

@@ -28,7 +28,8 @@ def test_its_stream_continues_and_its_canvas_runs(tmp_path: Path) -> None:
     old, cluster = PreviousRelease(tmp_path / "old", release), Cluster(tmp_path / "home")
     old.flowctl(cluster.env, "db", "migrate")
     try:
-        for name, words in {"s": ["schedulerd"], "a": ["agentd", "--stop-workers"]}.items():
+        daemons = {"s": ["schedulerd"], "a": ["agentd", "--name", "old", "--stop-workers"]}
+        for name, words in daemons.items():
             log = cluster.settings.paths.logs / f"{name}.log"
             cluster.daemons[name] = Daemon([*old.python, "-m", *words], old.env(cluster.env), log)
         net = Stage(cluster, None, "old")  # type: ignore[arg-type]  # this release cannot open the state yet
@@ -54,6 +55,8 @@ def test_its_stream_continues_and_its_canvas_runs(tmp_path: Path) -> None:
             assert net.executions() == ["1", "2", "3", "7", "7"]
             assert "limit: {concurrency: 1}" in net.command("export")
             cluster.flowctl("backup", str(tmp_path / "backup"))
+            assert "agent rm" in cluster.invoke("rename", "processor", "old/p", "q").stderr
+            cluster.flowctl("agent", "rm", "old", "-y")
             net.command("rename", "processor", "p", "q")
             net.command("undo")
             assert "no effect on a canvas" in cluster.invoke("plan", str(recipe)).stderr
