@@ -18,7 +18,7 @@ from flowctl.client.threads import in_thread
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
-from flowctl.model.calls.approvals import Verdict
+from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
@@ -294,13 +294,13 @@ class Handle(handles.Handle[T_co]):
 
     def approve(self, comment: str = "") -> None:
         """Approve the call, or the only call of its run that waits for a decision."""
-        self._decide(Verdict.APPROVED, comment)
+        self._decide(decisions.Verdict.APPROVED, comment)
 
     def reject(self, comment: str = "") -> None:
         """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`. See `approve`."""
-        self._decide(Verdict.REJECTED, comment)
+        self._decide(decisions.Verdict.REJECTED, comment)
 
-    def _decide(self, verdict: Verdict, comment: str) -> None:
+    def _decide(self, verdict: decisions.Verdict, comment: str) -> None:
         approvals.decide(self._session.control, self.id, verdict, comment)
 
     async def astatus(self) -> str:

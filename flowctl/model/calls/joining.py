@@ -8,10 +8,10 @@ from datetime import datetime
 from msgspec import Struct, structs
 
 from flowctl.errors import Malformed
+from flowctl.model.calls import tickets
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.messages import Gather, Message, Outgoing
-from flowctl.model.calls.tickets import Tickets, unite
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import derived_id
 from flowctl.model.networks.collectors import Collector, Collectors
@@ -153,13 +153,15 @@ def collected(collector: Collector, ticket: Gather, slot: Slot, call: Call) -> A
 
 def tickets_of_values(
     collectors: Collectors, socket: str, queue: str, slots: Sequence[Slot]
-) -> Tickets:
+) -> tickets.Tickets:
     """Return the tickets of a call at a socket, given the values of its join or gather and the queue of the last."""
     own = [it for it in collectors.by_name.values() if it.socket == socket]
     gather = next((it for it in own if it.generator and it.queue == queue), None)
     ended = [gather.name] if gather else [it.name for it in own]
-    every = [Tickets.of(collectors, queue, slot.message.gathers).without(ended) for slot in slots]
-    return unite(every, gather.generator_id if gather else "")
+    every = [tickets.Tickets.of(collectors, queue, slot.message.gathers) for slot in slots]
+    return tickets.unite(
+        [one.without(ended) for one in every], gather.generator_id if gather else ""
+    )
 
 
 class WaitingValues(Struct, frozen=True, kw_only=True):

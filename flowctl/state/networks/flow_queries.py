@@ -37,7 +37,7 @@ from flowctl.state.db.tables import (
     TaskRow,
     columns,
 )
-from flowctl.state.networks.locks import locks
+from flowctl.state.networks import locks
 from flowctl.state.networks.socket_pauses import IS_PAUSED
 
 _SOCKET = tuple(name for name in Socket.__struct_fields__ if name not in ("task", "paused"))
@@ -173,7 +173,7 @@ def refuse_in_rollout(
 
 def with_locks(database: Database, found: Topology) -> Topology:
     """Return a network whose record and processors contain their locks."""
-    held = {lock.name: lock for lock in locks(database, found.network.name)}
+    held = {lock.name: lock for lock in locks.locks(database, found.network.name)}
     whole = held.get("")
     return structs.replace(
         found,
