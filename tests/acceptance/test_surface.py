@@ -156,7 +156,8 @@ OTHER = {
     "secret set", "secret rm", "secret new-key",
     "user add", "user show", "user update", "user passwd", "user rm", "user delete",  # need accounts
     "host install", "host upgrade", "host remove", "host status", "host passwd", "service install",
-    "service uninstall", "resident settle", "resident look", "resident leave", "resident passwd",  # other hosts
+    "service uninstall", "resident settle", "resident look", "resident leave", "resident passwd",
+    "resident try",  # other hosts
 }  # fmt: skip
 
 

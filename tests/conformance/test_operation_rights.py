@@ -106,6 +106,11 @@ class Case:
     """Whether a lock of the processor prevents it."""
 
 
+def finish_call(shop: Shop) -> None:
+    finished = stores.finished_commit(new_id(), network=shop.name, run_id=new_id())
+    shop.owner.store.traffic.recorder.commit([finished])
+
+
 def pause(shop: Shop) -> None:
     network_requests.request(shop.owner, shop.name, "pause")
 
@@ -217,6 +222,7 @@ CASES = {name: case_of(name, **use) for name, use in USES.items()} | {
     "gc calls": Case(
         OPERATE,
         lambda control, shop: retention.collect_now(control, [Age(kind="calls", seconds=1)], shop.name),
+        finish_call,
     ),
     "queue rm": Case(OPERATE, lambda control, shop: queues.remove(control, shop.queue, [shop.waiting])),
     "queue trash": Case(OPERATE, lambda control, _: trash.empty(control), purge),

@@ -251,7 +251,7 @@ def test_the_timeout_of_a_join_survives_a_crash(control: Control, schedulers: Sc
     declare(control, ProcessorSpec(name="parse", source=SOURCE, sockets=(socket,)))
     (found,) = control.store.flows.sockets()
     slot = Slot(socket=found.queue, key="", argument="a", message=stores.message("c1"))
-    call = stores.call("c1", received_at=control.clock.now())
+    call = stores.call("c1", received_at=control.clock.now(), started_at=None)
     control.store.traffic.joins.arrive(
         [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
     )
