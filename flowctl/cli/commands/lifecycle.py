@@ -116,13 +116,13 @@ stop_app = _verb(
 )
 pause_app = _verb(
     "pause",
-    "flowctl pause price\nflowctl pause tasks.charge\nflowctl pause network shop",
+    "flowctl pause tasks.charge\nflowctl pause network shop",
     "Pause processors or single tasks: their workers keep running but start no new calls of them.\n\n"
     "Running calls finish, and all others wait. A task stays paused until it is resumed by its own name.",
 )
 resume_app = _verb(
     "resume",
-    "flowctl resume price\nflowctl resume tasks.charge\nflowctl resume network shop",
+    "flowctl resume tasks.charge\nflowctl resume network shop",
     "Resume paused processors or tasks.",
     _resume_message,
 )
