@@ -40,3 +40,9 @@ def with_long_timeouts(page: str) -> str:
     'handle.result(timeout=300), handle.result(timeout=0)'
     """
     return re.sub(r"\btimeout=(30|60)\b", "timeout=300", page)
+
+
+def order_flow() -> str:
+    """Return `orders.py`, the application of the manual."""
+    blocks = FENCE.findall((DOCS / "guides" / "orders.md").read_text())
+    return next(text for kind, text in blocks if kind == "python")

@@ -1,11 +1,8 @@
-"""The examples of docs/guides/tasks.md, and the limits of single tasks, with real daemons."""
+"""The limits of single tasks, with real daemons."""
 
 from __future__ import annotations
 
 import asyncio
-import doctest
-import re
-import shlex
 import sys
 from collections.abc import Iterator
 from importlib import import_module
@@ -16,10 +13,7 @@ import pytest
 from flowctl import CallFailed, Flow
 from flowctl.errors import InvalidArguments, NotFound
 from tests.cluster import Cluster
-from tests.pages import with_long_timeouts
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "tasks.md"
-BLOCK = re.compile(r"^```(python|console|pycon)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LIMITS = """
 import time
 from flowctl import App, Context
@@ -62,22 +56,6 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
             if app := getattr(sys.modules.pop(name), "app", None):
                 app.close()
         made.stop()
-
-
-def test_documented_examples_run(cluster: Cluster) -> None:
-    names: dict[str, object] = {"__name__": "page"}
-    parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
-    for kind, text in BLOCK.findall(with_long_timeouts(PAGE.read_text())):
-        first, _, rest = text.partition("\n")
-        if kind == "python":
-            Path(first.removeprefix("# ")).write_text(text)
-        elif kind == "console":
-            assert rest in cluster.flowctl(*shlex.split(first)[2:])
-        else:
-            test = parser.get_doctest(text, names, first, str(PAGE), 0)
-            runner.run(test, clear_globs=False)
-            names.update(test.globs)
-    assert (runner.summarize().failed, runner.tries > 15) == (0, True)
 
 
 def test_limits_of_one_task_leave_the_others_alone(cluster: Cluster) -> None:

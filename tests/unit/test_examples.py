@@ -19,13 +19,10 @@ import flowctl
 import schedulerd
 from flowctl import client
 from tests.needs import WITH_DJANGO_TASKS
+from tests.pages import DOCS, GENERATED
 
 FINDER = doctest.DocTestFinder()
-GUIDES = Path(__file__).parents[2] / "docs" / "guides"
-PAGE = "".join(
-    (GUIDES / f"{name}.md").read_text()
-    for name in ("python", "python-releases", "tasks", "compositions")
-)
+PAGE = "".join(GENERATED.sub("", page.read_text()) for page in sorted(DOCS.rglob("*.md")))
 FOR_THE_CLIENT = {"keep"}
 """What `map` and `amap` tell a handle; nobody else does."""
 BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -65,7 +62,7 @@ def used_names(text: str) -> set[str]:
 
 
 def documented_names() -> set[str]:
-    """Return what the page for Python shows, and the examples in the docstrings of the client."""
+    """Return what the manual shows, and the examples in the docstrings of the client."""
     found = {name for block in BLOCK.findall(PAGE) for name in used_names(block)}
     for module in modules():
         if module.__name__.startswith(("flowctl.client", "flowctl.authoring", "flowctl.errors")):

@@ -1,33 +1,21 @@
-"""The order flow of docs/guides/compositions.md, and the examples of that page."""
+"""The order flow of docs/guides/orders.md."""
 
-import doctest
 import importlib
 import re
 import sys
-from pathlib import Path
 
 import pytest
 
 from flowctl import LocalFlow
-
-PAGE = Path(__file__).parents[3] / "docs" / "guides" / "compositions.md"
-BLOCK = re.compile(r"^```(python|pycon)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+from tests.pages import order_flow
 
 
 @pytest.fixture
 def orders(tmp_path, monkeypatch):
-    (source,) = (text for kind, text in BLOCK.findall(PAGE.read_text()) if kind == "python")
-    (tmp_path / "orders.py").write_text(source)
+    (tmp_path / "orders.py").write_text(order_flow())
     monkeypatch.syspath_prepend(tmp_path)
     yield importlib.import_module("orders")
     del sys.modules["orders"]
-
-
-def test_the_examples_run(orders):
-    text = "\n".join(text for kind, text in BLOCK.findall(PAGE.read_text()) if kind == "pycon")
-    test = doctest.DocTestParser().get_doctest(text, {}, PAGE.name, str(PAGE), 0)
-    failed, attempted = doctest.DocTestRunner(verbose=False).run(test)
-    assert (failed, attempted > 5) == (0, True)
 
 
 def test_an_order_with_an_unknown_item_is_not_charged(orders):
