@@ -206,8 +206,9 @@ def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
 
 
 def test_documented_configuration_examples_load(home: Home, tmp_path: Path) -> None:
-    guides = Path(__file__).parents[2] / "docs" / "guides"
-    page = (guides / "customization.md").read_text() + (guides / "alerts.md").read_text()
+    docs = Path(__file__).parents[2] / "docs"
+    names = ("reference/cockpit.md", "guides/alerts.md", "reference/monitoring.md")
+    page = "".join((docs / name).read_text() for name in names)
     columns, keymap, keys, channels, rules = re.findall(
         r"^```toml\n(.*?)^```$", page, re.MULTILINE | re.DOTALL
     )
