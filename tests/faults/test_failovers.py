@@ -19,7 +19,7 @@ from tests.servers.rabbitmq import RabbitServer
 
 @pytest.fixture
 def nodes() -> Iterator[list[RabbitServer]]:
-    """A RabbitMQ cluster of three nodes, configured as docs/guides/high-availability.md recommends."""
+    """A RabbitMQ cluster of three nodes, configured as docs/reference/servers.md recommends."""
     settings = "cluster_partition_handling = pause_minority\nnet_ticktime = 20\n"
     with ExitStack() as stack:
         first = stack.enter_context(servers.rabbit(settings=settings))

@@ -51,7 +51,7 @@ def test_last_output_is_that_of_the_latest_process(entries, words):
 
 
 def test_the_documented_command_uses_the_folders_of_the_services():
-    manual = (Path(__file__).parents[3] / "docs/guides/systemd.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/hosts.md").read_text()
     *settings, program = re.search(r"(?s)sudo -u flowctl env (.*?) status", manual)[1].split()
     unit = systemd_units.find_file("flowctl-agentd.service").read_text()
     folders = re.findall(r"(?m)^Environment=(\w+=%[SL].*)", unit)
