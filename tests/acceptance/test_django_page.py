@@ -9,23 +9,29 @@ from pathlib import Path
 
 from tests.cluster import TIMEOUT
 from tests.environments import added_packages
+from tests.page_reader import save
 from tests.pages import DOCS, FENCE
 from tests.projects import write
 
 PACKAGES = "django==5.1.5\nasgiref==3.8.1\nsqlparse==0.5.3\npytest-django==4.11.1"
 SETTINGS = """
-INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
+INSTALLED_APPS = ["orders"]
+DEFAULT_AUTO_FIELD = "django.db.models.AutoField"
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "TEST": {"NAME": "test.db"}}}
 """
 
 
 def test_documented_project_passes_its_test(tmp_path: Path) -> None:
-    blocks = FENCE.findall((DOCS / "guides" / "django.md").read_text())
-    files = {text.split()[1]: text for _, text in blocks} | {"shop/settings.py": SETTINGS}
+    project = write(
+        tmp_path / "project", {"config/settings.py": SETTINGS, "orders/__init__.py": ""}
+    )
+    for kind, text in FENCE.findall((DOCS / "guides" / "django.md").read_text()):
+        if kind == "python":
+            assert save(project, text), f"this block names no file:\n{text}"
     plugins = ("-p", "flowctl.pytest_plugin", "-p", "pytest_django.plugin")
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", *plugins, "--ds=shop.settings", "--no-migrations"],
-        cwd=write(tmp_path / "project", files), timeout=TIMEOUT, text=True, capture_output=True,
+        [sys.executable, "-m", "pytest", *plugins, "--ds=config.settings", "--no-migrations"],
+        cwd=project, timeout=TIMEOUT, text=True, capture_output=True,
         env=os.environ | added_packages(tmp_path / "packages", PACKAGES), check=False,
     )  # fmt: skip
     assert "1 passed" in done.stdout, done.stdout + done.stderr

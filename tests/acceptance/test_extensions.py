@@ -61,8 +61,8 @@ def test_the_example_of_the_guide(cluster: Cluster) -> None:
 
         until(is_known, "all facts and checks have results")
         apply(cluster, from_guide("yaml"))
-        until(lambda: len(fleet.deployments("shop")) == 2, "the policy adds an executor")
-        assert {item.agent for item in fleet.deployments("shop")} == {"a1", "a2"}
+        until(lambda: len(fleet.deployments("orders")) == 2, "the policy adds an executor")
+        assert {item.agent for item in fleet.deployments("orders")} == {"a1", "a2"}
         assert not control.store.scheduling.extensions().faults
     reason = f"{cluster.home}/a3.notice exists"
     text = f'agent a3 gets no new work: health check "maintenance" fails: {reason}'

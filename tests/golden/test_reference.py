@@ -12,9 +12,9 @@ from tests.pages import DOCS, GENERATED, ROOT, name
 
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
-    "FLOWCTL_ANSWERS": "docs/guides/programs.md",
+    "FLOWCTL_ANSWERS": "docs/reference/functions.md",
     "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
-    "FLOWCTL_FILES": "docs/guides/data.md",
+    "FLOWCTL_FILES": "docs/reference/projects.md",
     "FLOWCTL_TIME_SCALE": "CONTRIBUTING.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""
