@@ -21,15 +21,10 @@ from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_co
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.commit.requests import CallRequest
+from agentd.worker.executors import executor_setup
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
-from agentd.worker.executors.executor_setup import (
-    built_identity,
-    make_executor,
-    needs_new_executors,
-    tasks_of,
-    value_folder,
-)
+from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.older_marker import OlderMarker
 from agentd.worker.executors.paused_calls import withdraw_paused
@@ -118,7 +113,7 @@ class Worker:
         self._values = ValueTransfers(
             control,
             self._inbox,
-            lambda: value_folder(control, self._latest_assignment(), self._identity),
+            lambda: executor_setup.value_folder(control, self._latest_assignment(), self._identity),
             self._reporter.wait_for_store,
         )
 
@@ -239,7 +234,8 @@ class Worker:
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
         self._stable.set_batches(sockets=assignment.sockets)
-        self._set_up_executors(assignment)
+        self._set_up_executors(executor_setup.with_built_code(self._setup, assignment))
+        self._triage.unloaded |= new_tasks(self._latest_assignment(), assignment)
         self._consume()
         self._return(withdraw_paused(self._admission, self._executors))
 
@@ -285,7 +281,9 @@ class Worker:
     def _take_project(self, generation: int) -> bool:
         """Change to the project files of a generation, once they are built; return whether executors lack them."""
         old = self._identity
-        if old.has_project(generation) or not (new := built_identity(old, generation)):
+        if old.has_project(generation) or not (
+            new := executor_setup.built_identity(old, generation)
+        ):
             return False
         self._identity, self._reporter.project_generation = new, generation
         is_outdated = new.paths != old.paths or self._reporter.executor_generation != generation
@@ -463,7 +461,7 @@ class Worker:
         self._code.ready()
         self._partitions.has_loaded = True
         if self._setup and self._identity.has_project(self._setup.processor.generation):
-            self._triage.unloaded.clear()
+            self._triage.unloaded = new_tasks(self._setup, self._assignment or self._setup)
         self._consume()
         self._stable.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
