@@ -16,6 +16,9 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 from flowctl.text.formatting import plural
 
+Link = tuple[str, str]
+"""The IDs of a call and of one that results from it."""
+
 
 def matches(tag: Tag, term: str) -> bool:
     """Return whether a part of a selector means a tag.
@@ -74,28 +77,55 @@ def gathering_calls(calls: Sequence[Call], generators: Mapping[str, str]) -> dic
     return found
 
 
-def with_descendants(
-    ids: Iterable[str],
-    calls: Sequence[Call],
-    joined: Mapping[str, str],
-    gathering: Mapping[str, str],
-) -> set[str]:
-    """Return calls with all that result from them; `joined` has the call that received each value in a join.
+def descent(
+    calls: Sequence[Call], joined: Mapping[str, str], gathering: Mapping[str, str]
+) -> list[Link]:
+    """Return which calls result from which; `joined` has the call that received each value in a join.
 
     The `gathering_calls` result from their generator, and not from the value that happened to arrive last.
+    A retry also results from the parent of its failure, whose record may be deleted.
     """
+    links = [(gathering.get(call.id, call.parent), str(call.id)) for call in calls]
+    links += [(call.replays, call.id) for call in calls]
+    return [link for link in (*links, *joined.items()) if link[0]]
+
+
+def later_calls(links: Iterable[Link]) -> dict[str, list[str]]:
+    """Return the calls that result directly from each call."""
     later = defaultdict[str, list[str]](list)
-    for call in calls:
-        later[call.replays or gathering.get(call.id, call.parent)].append(call.id)
-    for value, receiver in joined.items():
-        later[value].append(receiver)
+    for source, result in links:
+        later[source].append(result)
+    return later
+
+
+def earlier_calls(links: Iterable[Link]) -> dict[str, list[str]]:
+    """Return the calls from which each call results directly."""
+    return later_calls((result, source) for source, result in links)
+
+
+def reachable(ids: Iterable[str], neighbours: Mapping[str, Sequence[str]]) -> set[str]:
+    """Return calls with all their descendants, given the `later_calls`, or all their ancestors.
+
+    >>> sorted(reachable(["b"], later_calls([("a", "b"), ("b", "c"), ("a", "d")])))
+    ['b', 'c']
+    """
     found = set(ids)
     unread = list(found)
     while unread:
-        new = set(later[unread.pop()]) - found
+        new = set(neighbours.get(unread.pop(), ())) - found
         found |= new
         unread += new
     return found
+
+
+def tags_of_several(receivers: Iterable[tuple[Tag, str]]) -> set[str]:
+    """Return the names of the tags of which different calls of a run have received different values."""
+    values = defaultdict[str, set[str]](set)
+    calls = defaultdict[str, set[str]](set)
+    for tag, call_id in receivers:
+        values[tag.name].add(tag.value)
+        calls[tag.name].add(call_id)
+    return {name for name in values if len(values[name]) > 1 and len(calls[name]) > 1}
 
 
 def unrecorded_outputs(calls: Sequence[Call], ids: Collection[str]) -> int:

@@ -49,7 +49,7 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
-from flowctl.services.records import call_changes, call_pages, tags
+from flowctl.services.records import call_changes, call_descent, call_pages, tags
 from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text.formatting import plural
 
@@ -230,7 +230,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
         control, old, _input_of(control, old, edited), schedules.due_of(control, old)
     )
     call_id = message.id
-    control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
+    call_descent.inherit_tags(control, {call_id: old}, socket)
     around = collectors_around(control, socket)
     _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])

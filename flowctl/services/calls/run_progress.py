@@ -8,10 +8,10 @@ were lost or go to a processor that does not record them.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
-from flowctl.errors import Denied, NotFound, Refused, Unavailable
+from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
@@ -78,9 +78,10 @@ class RunProgress:
             sentence = f"a gather or join waits for call {call.id} of {call.socket}"
             remedy = f"retry that call, or end the run: flowctl cancel --run {call.run_id}"
             return ConditionState(False, sentence, remedy)
-        missing = missing_calls(found)
+        retries = unrecorded_retries(control, found)
+        missing = max(0, missing_calls(found)) + len(retries)
         is_open = missing > 0 and not control.store.traffic.cancels.are_dropped([found[0].run_id])
-        if is_open and (names := _next_queues(control, found)):
+        if is_open and (names := {*_next_queues(control, found), *retries.values()}):
             if len(found) != self._recorded or _may_be_queued(control, found, names):
                 self._recorded, self._active_at = len(found), control.clock.monotonic()
             if now - self._active_at < queued.RECORDED_WITHIN:
@@ -91,7 +92,7 @@ class RunProgress:
     def _end(self, found: Sequence[Call], omitted: Call | None) -> ConditionState:
         unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
-        self.failed = sum(call.status is CallStatus.FAILED for call in found)
+        self.failed = sum(call.status is CallStatus.FAILED for call in latest_attempts(found))
         if self._is_awaited:
             self.unrecorded = _unrecorded_processors(self._control, found)
         return self._done_state(failure, omitted, _outcome(found))
@@ -148,7 +149,8 @@ class RunProgress:
 
 def _outcome(found: Sequence[Call]) -> str:
     """Return how a run has ended, apart from omitted values."""
-    if failed := sum(call.status is CallStatus.FAILED and not call.is_unrun for call in found):
+    latest = latest_attempts(found)
+    if failed := sum(call.status is CallStatus.FAILED and not call.is_unrun for call in latest):
         return f"over: {plural(failed, 'call')} failed"
     if cancelled := sum(bool(call.failure and call.failure.type == BY_USER.type) for call in found):
         return f"over: {plural(cancelled, 'call')} cancelled"
@@ -164,6 +166,30 @@ def missing_calls(found: Sequence[Call]) -> int:
     """Return the number of outputs without a record; a retry is not the output of a call."""
     resulted = sum(bool(call.parent and not call.replays) for call in found)
     return sum(call.outputs for call in found) - resulted
+
+
+def latest_attempts(found: Sequence[Call]) -> list[Call]:
+    """Return the calls of a run without the failures whose retry is among them."""
+    retried = {call.replays for call in found}
+    return [call for call in found if call.id not in retried]
+
+
+def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
+    """Return the queue of each failure of a run that was retried as a call that will get a record, but has none."""
+    failed = [call for call in latest_attempts(found) if call.status is CallStatus.FAILED]
+    retried: Collection[CallId] = ()
+    with suppress(StateDenied):  # an account that may only call
+        retried = control.store.traffic.retries.find_retries(failed) if failed else ()
+    if not retried:
+        return {}
+    processors = control.store.flows.processors()
+    recorded = {(own.network, own.name) for own in processors if own.spec.track is Track.ALL}
+    places = renamed_queues.present_sockets(control, [c for c in failed if c.id in retried])
+    return {
+        CallId(id_): f"{network}.{socket}"
+        for id_, (network, socket) in places.items()
+        if (network, socket.partition(".")[0]) in recorded
+    }
 
 
 def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
@@ -203,6 +229,17 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, s
     return sorted(
         {target_place(plug.network, plug.spec) for plug in unused or plugs} or set(others)
     )
+
+
+def queued_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
+    """Return the `unrecorded_retries` whose queues contain any message."""
+    if not (retries := unrecorded_retries(control, found)):
+        return {}
+    with suppress(Unavailable, Denied):
+        depths = backlog.due_depths(control, set(retries.values()))
+        filled = {queue for queue, depth in depths.items() if depth.total}
+        return {id_: queue for id_, queue in retries.items() if queue in filled}
+    return {}
 
 
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:

@@ -99,8 +99,15 @@ def _place(status: RunStatus, call: Call, detail: str = "") -> RunPlace:
 def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
     waiting = [call for call in found if call.status in _OPEN and not _is_canvas(call)]
     yield from _open_places(control, waiting)
-    retried = {call.replays for call in found}
-    ended = [call for call in found if call.id not in retried and call.failure != SKIPPED]
+    with within(_BROKER_TIMEOUT):
+        retries = run_progress.queued_retries(control, found)
+    if retries and control.store.traffic.cancels.are_dropped([found[0].run_id]):
+        retries = {}
+    for queue in sorted(set(retries.values())):
+        network, _, socket = queue.partition(".")
+        yield _queued(control, network, socket)
+    latest = run_progress.latest_attempts(found)
+    ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
     failed = [call for call in ended if call.status is CallStatus.FAILED]
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:

@@ -11,7 +11,7 @@ from flowctl.model.calls.messages import INCOMPLETE, Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue
-from flowctl.services.calls import replays, reported_failures
+from flowctl.services.calls import replays, reported_failures, run_progress
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, unrun_calls
@@ -26,13 +26,14 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     """Delete failed calls with their dead letters; return their number.
 
     For the gathers and joins that wait for them, they end as cancelled calls do. A canvas is deleted with its
-    failed steps, which could not continue it.
+    failed steps, which could not continue it. A failure whose retry is still queued is kept, because only its
+    record connects that retry with its run.
 
     Raises:
         Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
         TimedOut: the dead letter of one has not reached its queue.
     """
-    calls = reported_failures.with_steps(control, calls)
+    calls = _without_queued_retries(control, reported_failures.with_steps(control, calls))
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
     letters = _letters_by_queue(control, calls)
@@ -80,6 +81,13 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
     return ids
+
+
+def _without_queued_retries(control: Control, calls: Sequence[Call]) -> list[Call]:
+    runs = {str(call.id): call.run_id for call in calls}
+    retries = [own for own in replays.of_run(control, calls) if own.run_id == runs[own.replays]]
+    queued = run_progress.queued_retries(control, [*calls, *retries])
+    return [call for call in calls if call.id not in queued]
 
 
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:

@@ -33,7 +33,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import queues
-from flowctl.services.records import call_changes, call_pages, call_selectors
+from flowctl.services.records import call_changes, call_descent, call_pages, call_selectors
 from flowctl.text.formatting import first_of, plural
 
 MOST_CALLS = 100_000
@@ -290,7 +290,7 @@ def _send(
             messages[call.id] = replays.as_late(message, gathers if has_partners else around)
     sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
     # First, since no later plan sends a call again that has run.
-    control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
+    call_descent.inherit_tags(control, {new: call for call, new in sent}, socket)
     _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
     replays.note(control, "replayed", [(call, AS_NEW_CALL + new) for call, new in sent])

@@ -8,7 +8,7 @@ from flowctl.model.calls.canvas import RESULT_PLUG
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
-from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.calls.run_progress import RunProgress, latest_attempts
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.waiting import ConditionState
@@ -74,8 +74,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
 
 def _refuse_failures(found: list[Call]) -> None:
     """Raise `CallFailed` for the first of these calls that failed, or else for the first cancelled one."""
-    retried = {call.replays for call in found}
     for status in (CallStatus.FAILED, CallStatus.CANCELLED):
-        for call in found:
-            if call.status is status and call.id not in retried and "." in call.socket:
+        for call in latest_attempts(found):
+            if call.status is status and "." in call.socket:
                 calls.refuse_failed(call)

@@ -5,21 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
-from flowctl.services.calls.run_progress import missing_calls
+from flowctl.services.calls.run_progress import latest_attempts, missing_calls
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
-from flowctl.services.records import call_selectors
+from flowctl.services.records import call_descent, call_selectors
 from flowctl.services.runs import removed_failures
 from flowctl.text.formatting import first_of, plural
 
@@ -128,10 +126,7 @@ def _continuing(
 def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
     """Return whether a run may have calls left, dead letters among them; without the record of its first call, that is unknown."""
     is_open = any(map(tagged_calls.may_run, found)) or missing_calls(found) != 0
-    retried = {call.replays for call in found}
-    may_be_retried = any(
-        call.status is CallStatus.FAILED and call.id not in retried for call in found
-    )
+    may_be_retried = any(call.status is CallStatus.FAILED for call in latest_attempts(found))
     return is_open or may_be_retried or run_id not in (str(call.id) for call in found)
 
 
@@ -143,9 +138,7 @@ def _tagged(
 ) -> frozenset[str] | None:
     """Return the calls that match each term, themselves or by an ancestor; None if that is not recorded."""
     traffic = control.store.traffic
-    values = [call.id for call in found if call.status is CallStatus.JOINED]
-    joined = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
-    gathering = _gathering_calls(control, found)
+    later = tagged_calls.later_calls(call_descent.links(control, found))
     by_term = []
     for term, with_key in keyed.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
@@ -154,18 +147,8 @@ def _tagged(
         # A function gives its tag to the first ID of a key, which may have been used again.
         latest = traffic.keys.present(found[0].network, ids).values() if found else ids
         own = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in found}}
-        by_term.append(tagged_calls.with_descendants({*own, *with_key}, found, joined, gathering))
+        by_term.append(tagged_calls.reachable({*own, *with_key}, later))
     return frozenset(set.intersection(*by_term))
-
-
-def _gathering_calls(control: Control, found: Sequence[Call]) -> dict[str, str]:
-    """Return the `tagged_calls.gathering_calls`, also among calls that are recorded under former names."""
-    names = renamed_queues.present_sockets(control, found)
-    networks = sorted({network for network, _ in names.values()})
-    plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
-    generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
-    present = [structs.replace(call, socket=names[call.id][1]) for call in found]
-    return tagged_calls.gathering_calls(present, generators)
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:

@@ -6,6 +6,7 @@ socket. No query for few runs names a table twice, since the scope of a token wo
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import reduce
@@ -75,25 +76,29 @@ class Tags(Repository):
             forget_tags(self.database, some, RunTagRow.at == at)
 
     @writing
-    def copy(self, sources: Mapping[str, str], network: str, socket: str) -> None:
-        """Give each of some new runs at a socket the tags of its source. Those of other networks stay in them."""
+    def copy(
+        self, inherited: Mapping[str, Mapping[str, Collection[Tag]]], network: str, socket: str
+    ) -> None:
+        """Give new runs at a socket some tags of their sources; `inherited` has them by source and new run.
+
+        Tags of other networks stay in them.
+        """
         database, row = self.database, RunTagRow
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
-        rows = [
-            (
-                target,
-                name,
-                value,
-                "".join(from_input),
-                home if home in others else network,
-                socket,
-                target,
-            )
-            for target, source in sources.items()
-            for home, name, value, *from_input in select(database, fields, row.run_id == source)
-            if value or from_input
-        ]
+        rows: list[TagRow] = []
+        for source, targets in inherited.items():
+            stored = defaultdict[Tag, set[tuple[str, str, str, str]]](set)
+            for home, name, value, *rest in select(database, fields, row.run_id == source):
+                from_input = "".join(rest)
+                place = home if home in others else network
+                stored[Tag(name, value + from_input)].add((name, value, from_input, place))
+            rows += [
+                (target, *columns, socket, target)
+                for target, tags in targets.items()
+                for tag in tags
+                for columns in stored[tag]
+            ]
         _insert(database, rows, database.clock.now())
 
     @reading

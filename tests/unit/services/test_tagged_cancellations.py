@@ -7,16 +7,18 @@ import pytest
 from agentd.worker.call.sent_calls import Send, sent_calls
 from agentd.worker.call.tags import sent_tags
 from flowctl.errors import Refused
-from flowctl.model.calls.calls import Event
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.messages import PURGED, Failure
+from flowctl.model.calls.messages import PURGED, Failure, Payload
+from flowctl.model.calls.tags import RunStatus, Tag
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import cancellations
+from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
-from flowctl.services.runs import tagged_cancellations
+from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
 from tests import stores
 from tests.stores import NOON
 
@@ -130,8 +132,9 @@ def test_a_gather_belongs_to_its_generator_and_not_to_its_last_value() -> None:
         stores.call("list", parent="last", plug="all", status=CallStatus.RUNNING),
     ]
     gathering = tagged_calls.gathering_calls(calls, {"all": "p.orders"})
-    assert tagged_calls.with_descendants(["last"], calls, {}, gathering) == {"last"}
-    assert "list" in tagged_calls.with_descendants(["split"], calls, {}, gathering)
+    later = tagged_calls.later_calls(tagged_calls.descent(calls, {}, gathering))
+    assert tagged_calls.reachable(["last"], later) == {"last"}
+    assert "list" in tagged_calls.reachable(["split"], later)
 
 
 def test_a_run_whose_failed_call_could_be_retried_is_cancelled(me: Control) -> None:
@@ -158,3 +161,42 @@ def test_a_purged_run_is_cancelled_because_undo_would_return_it(me: Control) -> 
     me.store.tags.add([(run, "order", "12", "", "shop", "parse.rows", run)], NOON)
     tagged_cancellations.cancel(me, ("order=12",))
     assert dropped(me, run, []) == {run}
+
+
+def fail(me: Control, run: str, id_: str) -> Call:
+    """Record that a sent call has failed without a dead letter."""
+    done = stores.finished_commit(
+        id_, run_id=run, parent=run, socket="store.save", status=CallStatus.FAILED
+    )
+    me.store.traffic.recorder.commit([done])
+    return me.store.traffic.calls.get(id_)
+
+
+def test_a_replay_has_only_the_tags_of_its_own_order(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12))
+    me.store.tags.add([(run, "shop", "ch", "", "shop", "parse.rows", run)], NOON)
+    replayed = replays.replay(me, fail(me, run, ids[0]).id, Payload(b"1"))
+    assert me.store.tags.of_run(replayed.run_id, 10) == [Tag("order", "11"), Tag("shop", "ch")]
+    tagged_cancellations.cancel(me, ("order=12",), only_tagged=True)
+    assert not dropped(me, replayed.run_id, [replayed.id])
+
+
+def test_a_queued_retry_is_cancelled_also_after_errors_rm(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12))
+    failed = fail(me, run, ids[0])
+    (retry,) = replays.retry(me, [failed], Payload(b"1"))
+    removed_failures.remove(me, [failed])
+    tagged_cancellations.cancel(me, ("order=11",), only_tagged=True)
+    assert dropped(me, run, [retry.id, ids[1]]) == {alone(retry.id)}
+
+
+def test_a_run_with_a_queued_retry_has_not_ended(me: Control) -> None:
+    run, ids = nightly(me, reminder(11))
+    (retry,) = replays.retry(me, [fail(me, run, ids[0])], Payload(b"1"))
+    progress = RunProgress(me, run, is_awaited=False)
+    assert progress.check().sentence == "1 call not started"
+    (found,) = found_runs.find(me, ("order=11",))
+    assert [place.status for place in found.places] == [RunStatus.QUEUED]
+    done = stores.finished_commit(retry.id, run_id=run, parent=run, replays=ids[0])
+    me.store.traffic.recorder.commit([done])
+    assert progress.check().sentence == f"run {run} is done"
