@@ -340,7 +340,7 @@ def _users(control: Control, management: str) -> RabbitAccounts:
     if not control.settings.shared:
         raise Refused(
             "accounts need Postgres and RabbitMQ: the only account of a SQLite file is its owner",
-            remedy="move the cluster: flowctl backup, then flowctl restore with the URLs of both servers",
+            remedy="move the cluster: flowctl backup, then flowctl recover with the URLs of both servers",
         )
     from flowctl.broker.rabbit.management.management import RabbitAccounts
 

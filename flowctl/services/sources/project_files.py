@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import stat
+import zlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -23,11 +24,13 @@ _NEVER = frozenset(
 _ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
 _REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
 _SECRET_NAME = re.compile(
-    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)|.+\.(?:env|key|p12|pfx|jks|keytab)"
+    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)|.+\.(?:env|keys?|p12|pfx|jks|keytab)"
     r"|\.(?:netrc|pgpass|pypirc|git-credentials|htpasswd)|id_(?:rsa|dsa|ecdsa|ed25519)"
     r"|(?:credentials|secrets?)(?:\.(?:json|ya?ml|toml|ini|txt))?",
     re.IGNORECASE,
 )
+_BACKUP = b'{"dump":'
+_GZIP = 16 + zlib.MAX_WBITS
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
 _SHELL_SETTINGS = (".envrc", ".npmrc")
 _SECRET_VALUE = re.compile(rb"(?i)(?:secret|token|password|_key)\w{0,40}=['\"]?[^\s$'\"`]")
@@ -99,7 +102,14 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
 def _is_secret(name: str, content: bytes) -> bool:
     if name in _SHELL_SETTINGS and _SECRET_VALUE.search(content):
         return True
-    return bool(_SECRET_NAME.fullmatch(name) or _PRIVATE_KEY.search(content))
+    return bool(_SECRET_NAME.fullmatch(name) or _PRIVATE_KEY.search(content) or _is_backup(content))
+
+
+def _is_backup(content: bytes) -> bool:
+    """Return whether a file is a backup or a dump of flowctl, which has inputs, links and tokens."""
+    with suppress(zlib.error):
+        content = zlib.decompressobj(wbits=_GZIP).decompress(content, len(_BACKUP))
+    return content.startswith(_BACKUP)
 
 
 def _walk(

@@ -130,7 +130,7 @@ class Accounts(Repository):
         if not self._is_served:
             raise Refused(
                 f"{self.database.driver.place} has no accounts: whoever can open this file may do everything",
-                remedy="move to Postgres: `flowctl backup` and `flowctl restore`",
+                remedy="move to Postgres: `flowctl backup` and `flowctl recover`",
             )
         account_sql.install(self.database)
         if len(account.name.encode()) > LONGEST_NAME:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import os
 import sqlite3
 import subprocess
@@ -134,3 +135,11 @@ def test_a_project_beyond_a_limit_is_refused(
 def test_a_stored_name_cannot_leave_its_folder(name: str) -> None:
     with pytest.raises(InvalidInput, match="invalid name"):
         snapshots.folder_entries(f'{{"{name}": ["file", "0"]}}'.encode())
+
+
+def test_keys_and_backups_of_flowctl_count_as_secrets(tmp_path: Path) -> None:
+    (tmp_path / "secret.keys").write_text("key")
+    (tmp_path / "nightly.gz").write_bytes(gzip.compress(b'{"dump":1,"schema":43}\n'))
+    (tmp_path / "prices.gz").write_bytes(gzip.compress(b'{"tea":1}\n'))
+    (warning,) = read_project(str(tmp_path)).warnings
+    assert "looks like secrets: nightly.gz, secret.keys;" in warning
