@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
+from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, known_contexts, load, redact
 from flowctl.errors import FlowError
@@ -44,12 +45,12 @@ def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
 
 
 def for_processor(
-    spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
+    spec: ProcessorSpec, network: str, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
-    """Return those that a processor gets; none if its `declared` variables select a cluster."""
+    """Return those that a processor of a network gets; none if its `declared` variables select a cluster."""
     is_isolated = spec.container.image or spec.run_as
-    if not is_isolated and _SELECTING.isdisjoint(declared):
-        return dict(offered)
+    if offered and not is_isolated and _SELECTING.isdisjoint(declared):
+        return {**offered, PARENT_NETWORK: network}
     return {}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import os
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Generic, NamedTuple, TypeVar
@@ -131,8 +132,9 @@ class ApplicationCluster(ABC, Generic[App]):
             ] or found
         if len(found) == 1:
             return found[0]
-        if (own := name_of(title)) in found:
-            return own
+        for preferred in (os.environ.get(cluster_use.PARENT_NETWORK), name_of(title)):
+            if preferred and preferred in found:
+                return preferred
         raise InvalidInput(
             f"several networks have a {self.framework.title()} application ({', '.join(sorted(found))}); choose one with "
             f"FLOWCTL_NETWORK, or with {self.network_setting}"

@@ -1,9 +1,11 @@
-"""Keeps tests from real clusters; the pytest plugin reads this without importing the client."""
+"""Keeps tests and programs from the wrong cluster or network; the pytest plugin reads this without importing the client."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+PARENT_NETWORK = "FLOWCTL_PARENT_NETWORK"
+"""In a program that a task has started: the network of that task, for an application that runs in several."""
 observers: list[Callable[[bool], None]] = []
 """Called by `note_use`; one that raises prevents the use."""
 local_flows: list[object] = []

@@ -30,7 +30,7 @@ _DESCRIBERS = {
 TIME_LIMIT = 300
 """Seconds that an import may take."""
 _OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "/etc/ssl/")
-_OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd")
+_OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd")
 _OF_SESSION = ("HOME", "PWD", "TMPDIR", "TMP", "TEMP")
 """Variables that may name a folder around the project without being a setting."""
 
@@ -185,11 +185,23 @@ def _outer_code(import_path: list[str]) -> list[str]:
         for folder in map(os.path.abspath, filter(os.path.isdir, import_path))
         if folder.endswith("-packages") or not _is_within(folder, [standard, here])
     }
-    for name, file in _module_files().items():
+    for name, file in {**dict(_editable_files()), **_module_files()}.items():
         is_top = "." not in name and name not in _OF_FLOWCTL
         if is_top and os.path.isfile(file) and not _is_within(file, [standard, here, *found]):
             found.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
     return sorted(found)
+
+
+def _editable_files() -> Iterator[tuple[str, str]]:
+    """Yield the top modules of editable installations with their files; tasks may import them only when they run."""
+    for package in metadata.distributions():
+        if not re.search(r'"editable":\s*true', package.read_text("direct_url.json") or ""):
+            continue
+        usual = re.sub(r"\W", "_", str(package.metadata["Name"])).lower()
+        for name in (package.read_text("top_level.txt") or usual).split():
+            found = find_spec(name) if name.isidentifier() and name not in sys.modules else None
+            if found and found.origin:
+                yield name, found.origin
 
 
 def _module_files() -> dict[str, str]:

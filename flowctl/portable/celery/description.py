@@ -54,8 +54,11 @@ def describe(target: str) -> dict[str, Any]:
     entries: list[dict[str, Any]] = []
     warnings += _schedules_and_differences(app, tasks, processors, entries)
     is_named = app.main and app.main != "__main__"
+    own = name_of(app.main if is_named else target.replace(":", ".").partition(".")[0])
+    chosen = (conf.broker_transport_options or {}).get("network")
     return {
-        "network": name_of(app.main if is_named else target.replace(":", ".").partition(".")[0]),
+        "network": str(chosen or own),
+        "is_chosen": bool(chosen),
         "default": name_of(conf.task_default_queue),
         "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
         "processors": processors,

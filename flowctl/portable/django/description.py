@@ -51,9 +51,10 @@ def describe(target: str) -> dict[str, Any]:
         len({task.priority for task in tasks if task.priority < 0}) > 1
     ):
         warnings.append("all positive priorities are high, and all negative ones are low")
-    named = (item.options.get("network") for item in own.values())
+    chosen = next(filter(None, (item.options.get("network") for item in own.values())), "")
     return {
-        "network": next(filter(None, named), name_of(target.partition(".")[0])),
+        "network": chosen or name_of(target.partition(".")[0]),
+        "is_chosen": bool(chosen),
         "default": "default" if "default" in processors else min(processors),
         "processors": processors,
         "warnings": warnings,

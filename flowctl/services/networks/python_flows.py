@@ -78,14 +78,20 @@ def _application(
     *,
     is_private: bool,
 ) -> Recipe:
-    from flowctl.services.sources import application_hosts
+    from flowctl.services.sources import application_hosts, application_networks
     from flowctl.services.sources.applications import Discovery
 
     def hosts_of(network: str) -> application_hosts.Hosts:
         return application_hosts.read(control, network) if control else application_hosts.Hosts()
 
     project = project_around(Path.cwd())
-    discovery = Discovery(usable_cores(), hosts_of=hosts_of, is_private=is_private, applied=applied)
+    discovery = Discovery(
+        usable_cores(),
+        hosts_of=hosts_of,
+        network_of=partial(application_networks.choose, control) if control else None,
+        is_private=is_private,
+        applied=applied,
+    )
     inner = str(Path.cwd().relative_to(project))
     source = {
         "project": str(project),

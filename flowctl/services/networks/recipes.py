@@ -341,6 +341,7 @@ def plan(
     notes += renamed_queues.renaming_notes(changes, spec)
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
+        notes += renamed_queues.former_name_warnings(control, spec.name)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,

@@ -102,6 +102,16 @@ def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
     )
 
 
+def former_name_warnings(control: Control, network: str) -> list[str]:
+    """Return a warning if a new network takes the former name of one that exists."""
+    present = control.store.renaming.history().present(f"{network}.").removesuffix(".")
+    if present == network or present not in {own.name for own in control.store.flows.networks()}:
+        return []
+    danger = "this adds a second network, and schedules will fire in both"
+    remedy = f"to change the first, name it {present} in your recipe or App"
+    return [f"network {network} was renamed to {present}: {danger}; {remedy}"]
+
+
 def order_warnings(control: Control, since: datetime) -> list[str]:
     """Return the warning about the order of calls for the renamings and moves since a time."""
     history = control.store.renaming.history()

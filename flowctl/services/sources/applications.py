@@ -40,6 +40,7 @@ class Discovery:
         cores: int,
         *,
         hosts_of: Callable[[str], Hosts] | None = None,
+        network_of: Callable[[Source, Description, Callable[[str], None]], str] | None = None,
         is_private: bool = False,
         applied: Callable[[str], NetworkSpec | None] | None = None,
     ) -> None:
@@ -48,6 +49,8 @@ class Discovery:
         """Returns the network of a name; None if there is no cluster."""
         self._hosts_of = hosts_of
         """Returns the hosts for a network; None if a recipe names the kind of source."""
+        self._network_of = network_of
+        """Chooses the network, and may warn; None if the application alone names it."""
         self._is_private = is_private
         """Whether it runs in a private instance, which may have the whole shell."""
         self.network = ""
@@ -71,7 +74,7 @@ class Discovery:
         self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
-        self.network = report.description.network
+        self.network = self._network(source, report.description)
         hosts = self._hosts_of(self.network) if self._hosts_of else None
         copy = CopyDifferences(root, report, uploaded)
         is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
@@ -93,11 +96,16 @@ class Discovery:
         applied = partial(self._applied_processors, source, report.description)
         return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
 
+    def _network(self, source: Source, found: Description) -> str:
+        if self._network_of is None:
+            return found.network
+        return self._network_of(source, found, self.warnings.append)
+
     def _applied_processors(
         self, source: Source, found: Description, network: str
     ) -> list[ProcessorSpec]:
         """Return those of a Celery application; without a recipe, it names the network itself."""
-        name = found.network if self._hosts_of else network
+        name = self.network if self._hosts_of else network
         spec = self._applied(name) if self._applied and source.celery else None
         return [
             item

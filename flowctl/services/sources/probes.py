@@ -31,6 +31,8 @@ class Description(Struct, frozen=True, kw_only=True):
     """The tasks of an application."""
 
     network: str = ""
+    is_chosen: bool = False
+    """Whether its settings name that network; otherwise the name is its own."""
     default: str = ""
     """The processor of its default queue."""
     concurrency: int = 0

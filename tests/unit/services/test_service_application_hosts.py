@@ -10,16 +10,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from flowctl.clock import boot_id
 from flowctl.errors import RecipeError, Refused
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, python_flows
+from flowctl.services.networks import applying, python_flows, renaming
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
+from tests import stores
 from tests.projects import write
 from tests.stores import beat
 
@@ -206,3 +208,38 @@ def test_the_plan_of_an_upload_names_the_settings_that_point_into_the_copy(
         "DATABASE_URL (shop.db)",
         "reports (reports)",
     ]
+
+
+def planned(control: Control, selected: str = "") -> Plan:
+    chosen = replace(control, settings=replace(control.settings, network=selected))
+    (plan,) = applying.plan(chosen, python_flows.read("--celery shop", control=chosen))
+    return plan
+
+
+def test_it_is_applied_to_the_network_that_its_senders_use(
+    control: Control, found: dict[str, Any]
+) -> None:
+    apply(control)
+    staging = planned(control, "staging")
+    assert staging.recipe.spec.name == "staging"
+    assert warning(staging, "network shop also runs shop")
+    found["description"] = structs.replace(TASKS, network="test", is_chosen=True)
+    assert warning(planned(control, "staging"), "to network test, not to the selected staging")
+
+
+def test_it_does_not_replace_a_selected_network_of_other_code(
+    control: Control, found: dict[str, Any]
+) -> None:
+    stores.apply(control.store, structs.replace(stores.shop(), name="reports"))
+    assert planned(control, "reports").recipe.spec.name == "shop"
+
+
+def test_it_follows_its_renamed_network_and_a_recipe_is_warned(
+    control: Control, found: dict[str, Any]
+) -> None:
+    apply(control)
+    renaming.rename_network(control, "shop", "store")
+    plan = planned(control)
+    assert (plan.recipe.spec.name, plan.changes.is_empty) == ("store", True)
+    (plan,) = applying.plan(control, python_flows.read("r.yaml", control=control))
+    assert warning(plan, "network shop was renamed to store: this adds a second network")
