@@ -118,14 +118,14 @@ def reachable(ids: Iterable[str], neighbours: Mapping[str, Sequence[str]]) -> se
     return found
 
 
-def tags_of_several(receivers: Iterable[tuple[Tag, str]]) -> set[str]:
-    """Return the names of the tags of which different calls of a run have received different values."""
+def has_several_values(receivers: Iterable[tuple[Tag, str]]) -> bool:
+    """Return whether different calls of a run have received different values of one tag."""
     values = defaultdict[str, set[str]](set)
     calls = defaultdict[str, set[str]](set)
     for tag, call_id in receivers:
         values[tag.name].add(tag.value)
         calls[tag.name].add(call_id)
-    return {name for name in values if len(values[name]) > 1 and len(calls[name]) > 1}
+    return any(len(values[name]) > 1 and len(calls[name]) > 1 for name in values)
 
 
 def unrecorded_outputs(calls: Sequence[Call], ids: Collection[str]) -> int:

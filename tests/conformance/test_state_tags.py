@@ -100,7 +100,7 @@ def test_a_tag_that_is_given_and_in_the_input_counts_as_given(store: Store) -> N
         from_input("a", "city", "Bern"),
     ]
     store.tags.add(rows, stores.NOON)
-    store.tags.copy({"a": {"b": [Tag("order", "1"), Tag("city", "Bern")]}}, "shop", SAVE)
+    store.tags.copy({"a": {"b": {Tag("order", "1"): "b", Tag("city", "Bern"): "b"}}}, "shop", SAVE)
     expected = [Tag("city", "Bern", from_input=True), Tag("order", "1")]
     assert store.tags.of_run("a", 10) == store.tags.of_run("b", 10) == expected
 

@@ -274,7 +274,10 @@ def rm(
     ran_by: RanBy = "",
     yes: Yes = False,
 ) -> None:
-    """Delete failed calls and their dead letters."""
+    """Delete failed calls and their dead letters.
+
+    A call whose run has other calls stays on record as cancelled.
+    """
     session = session_of(ctx)
     with session.control() as control:
         span = call_filter_of(control, since, before, tag, ran_by)
@@ -285,6 +288,7 @@ def rm(
             _refuse_unknown(control, which)
             print_message(session.flags, "no matching failed calls")
             return
+        removed_failures.refuse_other_work(control, span.tags, chosen)
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
         gone = removed_failures.remove(control, chosen)
         show_deleted(session.flags, "failed call", gone)

@@ -152,9 +152,18 @@ def _outcome(found: Sequence[Call]) -> str:
     latest = latest_attempts(found)
     if failed := sum(call.status is CallStatus.FAILED and not call.is_unrun for call in latest):
         return f"over: {plural(failed, 'call')} failed"
-    if cancelled := sum(bool(call.failure and call.failure.type == BY_USER.type) for call in found):
+    if cancelled := sum(map(_is_cancelled_by_user, latest)):
         return f"over: {plural(cancelled, 'call')} cancelled"
     return "done"
+
+
+def _is_cancelled_by_user(call: Call) -> bool:
+    return call.failure is not None and call.failure.type == BY_USER.type
+
+
+def may_be_retried(found: Sequence[Call]) -> list[Call]:
+    """Return the calls that may have a retry: failures, also those that were given up while it was queued."""
+    return [c for c in found if c.status is CallStatus.FAILED or _is_cancelled_by_user(c)]
 
 
 def _consumers(control: Control, names: set[str]) -> Places:
@@ -176,7 +185,7 @@ def latest_attempts(found: Sequence[Call]) -> list[Call]:
 
 def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
     """Return the queue of each failure of a run that was retried as a call that will get a record, but has none."""
-    failed = [call for call in latest_attempts(found) if call.status is CallStatus.FAILED]
+    failed = may_be_retried(latest_attempts(found))
     retried: Collection[CallId] = ()
     with suppress(StateDenied):  # an account that may only call
         retried = control.store.traffic.retries.find_retries(failed) if failed else ()

@@ -1,4 +1,4 @@
-"""Reads which calls of a run result from which, and gives a replay the tags of its own ancestors."""
+"""Reads which calls of a run result from which, and so to which of its tags a call belongs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.tags import Tag
+from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
@@ -36,33 +36,56 @@ def _gathering_calls(control: Control, found: Sequence[Call]) -> dict[str, str]:
 
 
 def inherit_tags(control: Control, replayed: Mapping[str, Call], socket: Socket) -> None:
-    """Give new runs at a socket the tags of the calls that they replay.
+    """Give new runs at a socket the tags of the runs whose calls they replay.
 
-    If a run contains several orders, each with its own value of a tag, a replay gets only the value of its order.
+    If a run contains several orders, each with its own value of a tag, a replay gets only the tags of its order.
     """
-    by_run = defaultdict[str, dict[str, Call]](dict)
+    by_run = defaultdict[RunId, dict[str, Call]](dict)
     for run_id, call in replayed.items():
         by_run[call.run_id][run_id] = call
-    inherited = {source: _tags_by_replay(control, source, some) for source, some in by_run.items()}
+    inherited = {
+        str(source): _tags_by_replay(control, source, some) for source, some in by_run.items()
+    }
     control.store.tags.copy(inherited, socket.network, socket.name)
 
 
 def _tags_by_replay(
-    control: Control, source: str, replayed: Mapping[str, Call]
-) -> dict[str, set[Tag]]:
-    receivers = control.store.tags.receivers(source)
-    divided = tagged_calls.tags_of_several(receivers)
-    common = {tag for tag, call_id in receivers if tag.name not in divided or not call_id}
-    if not divided:
-        return dict.fromkeys(replayed, common)
+    control: Control, source: RunId, replayed: Mapping[str, Call]
+) -> dict[str, dict[Tag, str]]:
+    """Return the tags of each new run with their receivers: its own first call, or the other call that has the tag."""
     received = defaultdict[str, set[Tag]](set)
+    receivers = control.store.tags.receivers(source)
     for tag, call_id in receivers:
-        received[call_id].add(tag)
-    earlier = tagged_calls.earlier_calls(
-        links(control, control.store.traffic.calls.run(RunId(source)))
-    )
+        received[call_id or source].add(tag)
+    earlier: Mapping[str, Sequence[str]] = {}
+    if received.keys() - {source}:
+        found = control.store.traffic.calls.run(source)
+        earlier = tagged_calls.earlier_calls(links(control, found))
+    of_others = {} if tagged_calls.has_several_values(receivers) else dict(receivers)
     inherited = {}
     for run_id, call in replayed.items():
-        ancestors = tagged_calls.reachable([call.id], earlier)
-        inherited[run_id] = common.union(*(received[id_] for id_ in ancestors))
+        ancestors = tagged_calls.reachable([call.id, source], earlier)
+        inherited[run_id] = of_others | {tag: run_id for id_ in ancestors for tag in received[id_]}
     return inherited
+
+
+def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -> list[str]:
+    """Return the other values of the tags in a selector to which some of the selected calls belong."""
+    by_run = defaultdict[RunId, set[str]](set)
+    for call in selected if selector else ():
+        by_run[call.run_id].add(call.id)
+    others: set[str] = set()
+    for run_id, ids in by_run.items():
+        receivers = control.store.tags.receivers(run_id)
+        if not tagged_calls.other_tags({tag for tag, _ in receivers}, selector):
+            continue
+        descent = links(control, control.store.traffic.calls.run(run_id))
+        related = tagged_calls.reachable(ids, tagged_calls.earlier_calls(descent))
+        related |= tagged_calls.reachable(ids, tagged_calls.later_calls(descent))
+        tags = {
+            tag
+            for tag, call_id in receivers
+            if call_id in related or any(tagged_calls.matches(tag, term) for term in selector)
+        }
+        others.update(tagged_calls.other_tags(tags, selector))
+    return sorted(others)

@@ -1,39 +1,41 @@
-"""Gives up failed calls: deletes them with their dead letters, and tells the gathers and joins that wait for them."""
+"""Gives up failed calls: deletes their dead letters, and tells the gathers and joins that wait for them."""
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Sequence
 
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue
-from flowctl.services.calls import replays, reported_failures, run_progress
+from flowctl.services.calls import replays, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, unrun_calls
-from flowctl.services.records import call_changes
-from flowctl.text.formatting import plural
+from flowctl.services.records import call_changes, call_descent
+from flowctl.text.formatting import first_of, plural
 
 _Letters = dict[str, list[tuple[Call, Message]]]
 """Failed calls with their dead letters, by the queue of their socket."""
 
 
 def remove(control: Control, calls: Sequence[Call]) -> int:
-    """Delete failed calls with their dead letters; return their number.
+    """Give up failed calls, and delete their dead letters; return their number.
 
-    For the gathers and joins that wait for them, they end as cancelled calls do. A canvas is deleted with its
-    failed steps, which could not continue it. A failure whose retry is still queued is kept, because only its
-    record connects that retry with its run.
+    The only call of a run is deleted. Others are recorded as cancelled, because the state of a run follows from
+    all its records. A canvas is given up with its failed steps, which could not continue it.
 
     Raises:
         Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
         TimedOut: the dead letter of one has not reached its queue.
     """
-    calls = _without_queued_retries(control, reported_failures.with_steps(control, calls))
+    calls = reported_failures.with_steps(control, calls)
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
     letters = _letters_by_queue(control, calls)
@@ -50,7 +52,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
-    kept |= _cancel_awaited(control, calls)
+    kept |= _cancel_connected(control, calls)
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -60,6 +62,20 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
     replays.refuse_stranded([*stranded.values()])
     return gone.total()
+
+
+def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call]) -> None:
+    """Refuse failures that tags have selected with their runs, if some belong to other values of these tags.
+
+    Raises:
+        Refused: they do.
+    """
+    if others := call_descent.other_tags(control, selector, calls):
+        tags = " ".join(f"--tag {shlex.quote(term)}" for term in selector)
+        raise Refused(
+            f"nothing was deleted: that would also end the failures of {first_of(others)}",
+            remedy=f"name the calls by their IDs, or: flowctl cancel {tags} --only-tagged",
+        )
 
 
 def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
@@ -81,13 +97,6 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
     return ids
-
-
-def _without_queued_retries(control: Control, calls: Sequence[Call]) -> list[Call]:
-    runs = {str(call.id): call.run_id for call in calls}
-    retries = [own for own in replays.of_run(control, calls) if own.run_id == runs[own.replays]]
-    queued = run_progress.queued_retries(control, [*calls, *retries])
-    return [call for call in calls if call.id not in queued]
 
 
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
@@ -117,10 +126,12 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
     return ids
 
 
-def _cancel_awaited(control: Control, calls: Sequence[Call]) -> set[CallId]:
-    """Keep as cancelled the failures without which a run would look done, and return their IDs."""
+def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:
+    """Record as cancelled the failures on which other calls of their runs depend, and return their IDs."""
     retries = control.store.traffic.retries
-    ids = {call.id for call in calls if call.failure and call.failure.type == INCOMPLETE}
+    ids = {call.id for call in calls if call.parent or call.outputs or str(call.id) != call.run_id}
+    ids |= {call.id for call in calls if call.failure and call.failure.type == INCOMPLETE}
     ids |= {call.id for call in retries.find_awaited(calls)}
+    ids |= retries.find_retries(calls).keys()
     retries.give_up(sorted(ids))
     return ids

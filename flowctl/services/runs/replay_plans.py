@@ -66,7 +66,13 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
             f"more than {MOST_CALLS:,} calls match, the limit of one replay",
             remedy="divide them by time, with --since and --before",
         )
-    return _Planner(control, call_filter, selected).plan()
+    made = _Planner(control, call_filter, selected).plan()
+    if others := call_descent.other_tags(control, call_filter.tags, made.calls):
+        made.warnings.append(
+            f"this also repeats the work of {first_of(others)}, which is in the same run; "
+            "to repeat only one call, give its ID"
+        )
+    return made
 
 
 class _Planner:

@@ -14,8 +14,7 @@ from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import calls, cancellations
-from flowctl.services.calls.run_progress import latest_attempts, missing_calls
+from flowctl.services.calls import calls, cancellations, run_progress
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, call_selectors
 from flowctl.services.runs import removed_failures
@@ -108,7 +107,7 @@ def _continuing(
     runs: dict[RunId, list[Call]] = {run_id: []}
     for call in found:
         runs.setdefault(call.run_id, []).append(call)
-    if not (left := {id_: own for id_, own in runs.items() if _may_continue(id_, own)}):
+    if not (left := {id_: own for id_, own in runs.items() if _may_continue(control, id_, own)}):
         return []
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
     with_key = {run_id, *(call.id for call in found)} & set[str]().union(*keyed.values())
@@ -123,11 +122,15 @@ def _continuing(
     return [OpenRun(id=id_, calls=own, tagged=tagged, others=others) for id_, own in left.items()]
 
 
-def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
+def _may_continue(control: Control, run_id: RunId, found: Sequence[Call]) -> bool:
     """Return whether a run may have calls left, dead letters among them; without the record of its first call, that is unknown."""
-    is_open = any(map(tagged_calls.may_run, found)) or missing_calls(found) != 0
-    may_be_retried = any(call.status is CallStatus.FAILED for call in latest_attempts(found))
-    return is_open or may_be_retried or run_id not in (str(call.id) for call in found)
+    return (
+        any(map(tagged_calls.may_run, found))
+        or run_progress.missing_calls(found) != 0
+        or any(call.status is CallStatus.FAILED for call in run_progress.latest_attempts(found))
+        or run_id not in (str(call.id) for call in found)
+        or bool(run_progress.unrecorded_retries(control, found))
+    )
 
 
 def _tagged(
@@ -180,7 +183,8 @@ def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> 
     failed = [call for call in run.calls if call.id in tagged and call.status is CallStatus.FAILED]
     ids = removed_failures.cancel(control, failed) if failed else []
     left = tagged_calls.unrecorded_outputs(run.calls, tagged)
-    tagged = tagged.union(*control.store.traffic.retries.find_retries(failed).values())
+    retried = run_progress.may_be_retried([call for call in run.calls if call.id in tagged])
+    tagged = tagged.union(*control.store.traffic.retries.find_retries(retried).values())
     for id_ in sorted(tagged - ended - elsewhere):
         try:
             ids.append(cancellations.request(control, id_))

@@ -77,11 +77,11 @@ class Tags(Repository):
 
     @writing
     def copy(
-        self, inherited: Mapping[str, Mapping[str, Collection[Tag]]], network: str, socket: str
+        self, inherited: Mapping[str, Mapping[str, Mapping[Tag, str]]], network: str, socket: str
     ) -> None:
-        """Give new runs at a socket some tags of their sources; `inherited` has them by source and new run.
+        """Give new runs at a socket some tags of their sources; tags of other networks stay in them.
 
-        Tags of other networks stay in them.
+        `inherited` has each tag with the call that received it, by source and new run.
         """
         database, row = self.database, RunTagRow
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
@@ -94,9 +94,9 @@ class Tags(Repository):
                 place = home if home in others else network
                 stored[Tag(name, value + from_input)].add((name, value, from_input, place))
             rows += [
-                (target, *columns, socket, target)
+                (target, *columns, socket, receiver)
                 for target, tags in targets.items()
-                for tag in tags
+                for tag, receiver in tags.items()
                 for columns in stored[tag]
             ]
         _insert(database, rows, database.clock.now())

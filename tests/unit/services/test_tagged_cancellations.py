@@ -200,3 +200,24 @@ def test_a_run_with_a_queued_retry_has_not_ended(me: Control) -> None:
     done = stores.finished_commit(retry.id, run_id=run, parent=run, replays=ids[0])
     me.store.traffic.recorder.commit([done])
     assert progress.check().sentence == f"run {run} is done"
+
+
+def test_a_replay_is_not_cancelled_by_the_tag_of_another_call(me: Control) -> None:
+    run, ids = nightly(me, reminder(0), reminder(12))
+    replayed = replays.replay(me, fail(me, run, ids[0]).id, Payload(b"1"))
+    tagged_cancellations.cancel(me, ("order=12",), only_tagged=True)
+    assert dropped(me, replayed.run_id, [replayed.id, ids[1]]) == {alone(ids[1])}
+
+
+def test_a_removed_failure_stays_in_the_record_of_its_run(me: Control) -> None:
+    run, ids = nightly(me, reminder(11))
+    assert removed_failures.remove(me, [fail(me, run, ids[0])]) == 1
+    assert RunProgress(me, run).check().sentence == f"run {run} is over: 1 call cancelled"
+
+
+def test_failures_of_other_orders_are_not_removed_by_a_tag(me: Control) -> None:
+    run, ids = nightly(me, reminder(11), reminder(12), reminder(13))
+    failed = [fail(me, run, id_) for id_ in ids[:2]]
+    removed_failures.refuse_other_work(me, ("order=11",), failed[:1])
+    with pytest.raises(Refused, match=r"also end the failures of order=12$"):
+        removed_failures.refuse_other_work(me, ("order=11",), failed)
