@@ -1,4 +1,4 @@
-# An image with the programs flowctl, agentd and schedulerd. See docs/guides/kubernetes.md.
+# An image with the programs flowctl, agentd and schedulerd. See docs/guides/containers.md.
 ARG BASE=docker.io/library/python:3.11-slim
 
 FROM $BASE AS build

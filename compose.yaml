@@ -1,4 +1,4 @@
-# A cluster on this machine: Postgres, RabbitMQ, a scheduler and two agents. See docs/guides/kubernetes.md.
+# A cluster on this machine: Postgres, RabbitMQ, a scheduler and two agents. See docs/guides/containers.md.
 name: flowctl
 
 x-flowctl: &flowctl

@@ -56,6 +56,6 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
       volumes:
-        # Decrypts secrets of functions; see "Keys for secrets" in docs/accounts.md.
+        # Decrypts secrets of functions; see "Keys for secrets" in docs/guides/secrets.md.
         - name: keys
           secret: {secretName: flowctl-keys, optional: true}

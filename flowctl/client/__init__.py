@@ -10,7 +10,7 @@
 
 Names are looked up when they are used, so a flow may be written down before its network is there.
 One `Flow` may be used by many threads. Everything is done by the services that the command line
-uses, so both do the same; `docs/guides/python.md` shows all of it.
+uses, so both do the same; `docs/reference/client.md` shows all of it.
 
 - `flow` is the network and its names, `sockets` what can be called, `patterns` calls made of calls,
   `handles` what became of a call

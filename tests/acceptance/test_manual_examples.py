@@ -11,7 +11,7 @@ from tests.cluster import Cluster
 from tests.page_reader import Prompt, Shell, save
 from tests.pages import COMMAND, DOCS, FENCE, GENERATED, order_flow, with_long_timeouts
 
-WITH_OWN_TESTS = {"tutorial.md", "guides/django.md", "reference/extensions.md"}
+WITH_OWN_TESTS = {"tutorial.md", "guides/django.md"}
 OPENS_A_CLUSTER = re.compile(r"(?<!Local)Flow\(")
 
 

@@ -147,7 +147,9 @@ class Site:
 
     def remove(self, *names: str) -> None:
         """Destroy hosts at once; `start` makes fresh ones with their names."""
-        self.engine.run("rm", "--force", "--time", "0", *names)
+        # In one step, the removal can find /dev/shm busy while podman still cleans up after the exit.
+        self.engine.run("stop", "--ignore", "--time", "0", *names)
+        self.engine.run("rm", "--force", *names)
         self.hosts = [name for name in self.hosts if name not in names]
 
     def command(

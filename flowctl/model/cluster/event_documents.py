@@ -1,6 +1,6 @@
 """The documents of the event stream. Pure.
 
-The schema is described in docs/guides/events.md; `VERSION` changes when a key is removed or changes its
+The schema is described in docs/reference/records.md#events; `VERSION` changes when a key is removed or changes its
 meaning. A call produces `received`, `prerun` and `postrun` for each attempt, once.
 """
 

@@ -104,7 +104,7 @@ SETTINGS = {
     "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss": Harmless(
         "no effect: a call that has ended is never run again, and a running one continues; remove it"
     ),
-    "worker_direct": "no effect: workers have no queues; route to a queue, and set `hosts` of its processor",
+    "worker_direct": "no effect: workers have no queues; route to a queue, and set `host` of its processor",
     "worker_state_db": Harmless(
         "no effect: revocations are stored in flowctl's database; remove it"
     ),

@@ -75,7 +75,7 @@ def _quote_names(text: str) -> tuple[str, list[int]]:
     return made + text[seen:], quotes
 
 
-_REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/guides/canvases.md'
+_REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/reference/compositions.md'
 
 
 def _node(found: ast.expr) -> Node:
