@@ -114,20 +114,20 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
     return setup_of(replace(before, names=after.names), identity) != setup_of(after, identity)
 
 
-def with_built_code(running: Assignment | None, wanted: Assignment) -> Assignment:
-    """Return the assignment for the executors: they keep a git checkout, with its functions, if another is wanted.
+def with_built_code(running: Assignment | None, desired: Assignment) -> Assignment:
+    """Return the assignment for the executors: they keep a git checkout, with its functions, if another is desired.
 
     The agent replaces the worker once it has built the other one, which may never succeed.
     """
-    if running is None or running.canary or wanted.canary:
-        return wanted
-    was, now = running.processor, wanted.processor
+    if running is None or running.canary or desired.canary:
+        return desired
+    was, now = running.processor, desired.processor
     is_git = SourceKind.GIT in (was.spec.source.kind, now.spec.source.kind)
     if not is_git or was.generation == now.generation:
-        return wanted
+        return desired
     if _build_inputs(was.spec) == _build_inputs(now.spec):
-        return wanted
-    return replace(wanted, processor=was, sockets=running.sockets)
+        return desired
+    return replace(desired, processor=was, sockets=running.sockets)
 
 
 def built_identity(present: Identity, generation: int) -> Identity | None:

@@ -56,6 +56,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
                 databases=list(_sqlite_files()),
                 outer_code=_outer_code(installed),
                 distributions=list(_distributions(imported)),
+                versions=_versions(),
             )
     except BaseException as error:
         report.update(_failure(error))
@@ -145,6 +146,12 @@ def _distributions(imported: set[str]) -> Iterator[str]:
             re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*so,)", package.read_text("RECORD") or "")
         ):
             yield str(package.metadata["Name"])
+
+
+def _versions() -> dict[str, str]:
+    """Return the versions of the installed packages; of several copies, the first on the import path is in use."""
+    packages = (package.metadata for package in reversed(list(metadata.distributions())))
+    return {str(item["Name"]): str(item["Version"]) for item in packages if "Name" in item}
 
 
 def _paths(given: list[str], configuration: list[str]) -> dict[str, Any]:

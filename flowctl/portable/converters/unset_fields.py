@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from flowctl.portable.converters.differences import SEQUENCES, field_names, fields_set, model_fields
@@ -70,6 +70,8 @@ def _models(value: Any, written: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
 
 def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
     """Return the parts of a value with their JSON; none if a serializer gave it another shape."""
+    if type(written) is list and isinstance(value, (set, frozenset)):
+        return _pairs_of_set(value, written)
     if type(written) is list:
         is_alike = isinstance(value, SEQUENCES) and len(value) == len(written)
         return list(zip(value, written)) if is_alike else []
@@ -80,6 +82,27 @@ def _pairs(value: Any, written: Any) -> list[tuple[Any, Any]]:
     fields = model_fields(type(value))
     keys = {name: _key(name, fields.get(name)) for name in field_names(type(value))}
     return [(getattr(value, name, None), written.get(key)) for name, key in keys.items()]
+
+
+def _pairs_of_set(value: Iterable[Any], written: list[Any]) -> list[tuple[Any, Any]]:
+    """Pair the models of pydantic 2 in a set with their JSON by content, because each process has its own order."""
+    models = {
+        _content(model.model_dump(mode="json", by_alias=True)): model
+        for model in value
+        if hasattr(model, "model_dump")
+    }
+    found = ((models.get(_content(item)), item) for item in written) if models else ()
+    return [(model, item) for model, item in found if model is not None]
+
+
+def _content(written: Any) -> str:
+    """Return a text that is equal for equal JSON values, apart from marks and nulls."""
+    if type(written) is list:
+        return repr(sorted(map(_content, written)))
+    if type(written) is not dict:
+        return repr(written)
+    members = ((key, item) for key, item in written.items() if key != UNSET and item is not None)
+    return repr(sorted((key, _content(item)) for key, item in members))
 
 
 def _key(name: str, field: Any) -> str:

@@ -20,7 +20,7 @@ from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
-from flowctl.services.sources import env_files, shell_variables
+from flowctl.services.sources import env_files, installed_versions, shell_variables
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.copy_differences import CopyDifferences
 from flowctl.services.sources.probes import Description, Report, probe
@@ -145,6 +145,9 @@ class Discovery:
             if not reason:
                 return False
         _check_host(source, hosts, reason)
+        with suppress(FlowError, OSError):  # in place, the tasks do not need that file
+            listed = read_dependencies(source, partial(_read, source), report.python)
+            self.warnings += installed_versions.differences_in_place(listed, report.versions)
         if not hosts.applied or (hosts.others and hosts.pin):
             self.warnings.append(_in_place_sentence(source, report, hosts, reason))
         return True

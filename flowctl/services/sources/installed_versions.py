@@ -22,21 +22,33 @@ def installed_here() -> dict[str, str]:
 
 def differences(found: Dependencies, here: Mapping[str, str]) -> Iterator[str]:
     """Yield a warning that names the packages of which tasks get another version than `here` has."""
+    if different := _different(found, here):
+        yield printable(
+            f"tasks get other versions than this environment has: {first_of(different, 10)}; "
+            f"install from {found.file} here, or update it"
+        )
+
+
+def differences_in_place(found: Dependencies, here: Mapping[str, str]) -> Iterator[str]:
+    """Do the same as `differences` for tasks that run with the packages of `here`."""
+    if different := _different(found, {name_in(name): here[name] for name in here}):
+        yield printable(
+            f"tasks run with the packages that are installed here, not with the versions in {found.file}: "
+            f"{first_of(different, 10)}; install from that file, or update it"
+        )
+
+
+def _different(found: Dependencies, here: Mapping[str, str]) -> list[str]:
     allowed = {
         name: [SpecifierSet(f"=={version}") for version in versions]
         for name, versions in found.locked.items()
         if versions and name not in found.imported
     } | {name: [specifier] for name, specifier in _ranges(found).items()}
-    different = [
+    return [
         f"{name} {' or '.join(str(item).removeprefix('==') for item in choices)} (here {here[name]})"
         for name, choices in sorted(allowed.items())
         if name in here and not any(item.contains(here[name], prereleases=True) for item in choices)
     ]
-    if different:
-        yield printable(
-            f"tasks get other versions than this environment has: {first_of(different, 10)}; "
-            f"install from {found.file} here, or update it"
-        )
 
 
 def unpinned(found: Dependencies, here: Mapping[str, str]) -> Iterator[str]:

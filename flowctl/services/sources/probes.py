@@ -59,6 +59,8 @@ class Report(Struct, frozen=True, kw_only=True):
     modules: list[str] = []
     distributions: list[str] = []
     """The installed packages that the code of the project imports itself."""
+    versions: dict[str, str] = {}
+    """The version of each installed package."""
     opened: list[str] = []
     databases: list[str] = []
     """Files of SQLite."""

@@ -272,3 +272,23 @@ def test_a_dict_that_would_change_is_refused_or_warned_of(annotation: Any) -> No
     for value in (Counter(a=1), defaultdict(int, a=1)):
         with pytest.warns(UserWarning, match=f"this {type(value).__name__} arrives as dict"):
             assert converter(annotation).dump(value) == {"a": 1}
+
+
+class Contact(pydantic.BaseModel, frozen=True):
+    id: int
+    email: str | None = None
+
+
+class Contacts(pydantic.BaseModel):
+    members: frozenset[Contact]
+
+
+@app.task
+def given_fields(contacts: Contacts) -> list[int]:
+    return sorted(member.id for member in contacts.members if "email" in member.model_fields_set)
+
+
+def test_unset_fields_of_models_in_a_set_stay_unset() -> None:
+    members = {Contact(id=number) for number in range(20)} | {Contact(id=20, email=None)}
+    with LocalFlow():
+        assert given_fields.call(Contacts(members=members)) == [20]

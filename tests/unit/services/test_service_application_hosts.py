@@ -243,3 +243,11 @@ def test_it_follows_its_renamed_network_and_a_recipe_is_warned(
     assert (plan.recipe.spec.name, plan.changes.is_empty) == ("store", True)
     (plan,) = applying.plan(control, python_flows.read("r.yaml", control=control))
     assert warning(plan, "network shop was renamed to store: this adds a second network")
+
+
+def test_versions_that_differ_from_the_pins_are_named(
+    control: Control, found: dict[str, Any]
+) -> None:
+    Path("requirements.txt").write_text("celery\nsix==1.16.0\n")
+    found["versions"] = {"celery": "5.7.0", "Six": "1.17.0"}
+    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(apply(control)[1], "installed here")

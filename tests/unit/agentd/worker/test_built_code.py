@@ -18,10 +18,10 @@ def at_commit(commit, generation):
 def test_executors_keep_their_checkout_and_its_functions_but_follow_the_scale():
     running = at_commit("a", 1)
     deployment = structs.replace(running.deployment, concurrency=7)
-    wanted = structs.replace(at_commit("b", 2), sockets=(), deployment=deployment)
-    assert with_built_code(running, wanted) == structs.replace(running, deployment=deployment)
+    desired = structs.replace(at_commit("b", 2), sockets=(), deployment=deployment)
+    assert with_built_code(running, desired) == structs.replace(running, deployment=deployment)
 
 
 def test_a_change_within_one_checkout_applies_at_once():
-    wanted = structs.replace(at_commit("a", 2), sockets=())
-    assert with_built_code(at_commit("a", 1), wanted) == wanted
+    desired = structs.replace(at_commit("a", 2), sockets=())
+    assert with_built_code(at_commit("a", 1), desired) == desired
