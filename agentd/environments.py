@@ -38,7 +38,7 @@ from agentd.provisioning.builds import (
 )
 from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.installation import install_on_host
-from agentd.provisioning.interpreters import Interpreter, find_interpreter
+from agentd.provisioning.interpreters import Interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
@@ -282,7 +282,7 @@ def _build(
     clock: Clock,
 ) -> BuiltEnvironment:
     cache, allowed = settings.paths.cache, settings.allowed_sources
-    base = find_interpreter(spec.python, needs.required_python())
+    base = needs.interpreter(spec.python)
     packages = needs.packages(check_requirements(spec), base.full_version, allowed)
     python, venv = base.path, ""
     made_of = (packages.requirements, _platform(base), *packages.inputs)

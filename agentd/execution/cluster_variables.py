@@ -47,11 +47,12 @@ def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
 def for_processor(
     spec: ProcessorSpec, network: str, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
-    """Return those that a processor of a network gets; none if its `declared` variables select a cluster."""
+    """Return those that a processor of a network gets; no cluster if its `declared` variables select one."""
+    variables = {PARENT_NETWORK: network} if spec.source.application else {}
     is_isolated = spec.container.image or spec.run_as
-    if offered and not is_isolated and _SELECTING.isdisjoint(declared):
-        return {**offered, PARENT_NETWORK: network}
-    return {}
+    if not is_isolated and _SELECTING.isdisjoint(declared):
+        variables |= offered
+    return variables
 
 
 def _context_names(settings: Settings) -> list[str]:

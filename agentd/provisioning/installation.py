@@ -86,8 +86,16 @@ def _install_requirements(tools: Installers, packages: Packages, work: Path) -> 
     file = work / "requirements.txt"
     file.write_text("".join(f"{packages.variables.renamed(line)}\n" for line in lines), "utf-8")
     options = ["--require-hashes"] if any("--hash=" in line for line in lines) else []
+    found = packages.project.found
+    index = packages.variables.expanded(found.index)
+    extras = [packages.variables.expanded(url) for url in found.extra_indexes]
+    uses_uv = index or extras or tools.prefers_uv
     # From its cache, uv would take the wheel of a local package as it was before an edit.
-    for local in filter(None, map(local_package, lines)) if tools.prefers_uv else ():
+    for local in filter(None, map(local_package, lines)) if uses_uv else ():
         name = local.before.partition("@")[0].partition("[")[0].strip()
         options.append(f"--refresh-package={name}" if name else "--refresh")
-    tools.install([*dict.fromkeys(options), "-r", str(file)])
+    arguments = [*dict.fromkeys(options), "-r", str(file)]
+    if index or extras:
+        tools.uv_install(arguments, index=index, extra_indexes=extras)
+    else:
+        tools.install(arguments)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from agentd.provisioning.build_variables import BuildVariables, ReadVariables, n
 from agentd.provisioning.builds import BuildLog, tool_environment
 from agentd.provisioning.codefiles import package_digest
 from agentd.provisioning.git_urls import passwords
+from agentd.provisioning.interpreters import Interpreter, find_interpreter
 from agentd.provisioning.project_install import Project
 from agentd.provisioning.sources import Code, inside, locate_packages
 from flowctl.errors import BuildFailed, Misconfigured, Refused
@@ -22,8 +24,10 @@ from flowctl.recipe.dependencies import detect
 from flowctl.recipe.dependencies.collected import Dependencies, normal
 from flowctl.text import texts
 
-_BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "requirements*.txt", "requirements/*.txt")  # fmt: skip
+_DECLARATIONS = ("pyproject.toml", "setup.py", "setup.cfg")
 """The files of a folder whose change requires that its package is installed again."""
+_LISTS = (".txt", ".in", ".pip", ".lock")
+"""Endings of the files from which these may read dependencies."""
 _DISTRIBUTIONS = (".whl", ".tar.gz")
 """Endings of the files that tools may find in a folder of the project."""
 _NATIVE = (".c", ".cc", ".cpp", ".cxx", ".h", ".hpp", ".pyx", ".pxd", ".pxi", ".rs", ".f90")
@@ -75,6 +79,19 @@ class CodePackages:
     def required_python(self) -> str:
         """Return the versions of Python that the code allows; empty for any."""
         return detect.required_python(self._source, self._read)
+
+    def interpreter(self, python: str) -> Interpreter:
+        """Return the interpreter for the key `python`; without that key, `.python-version` is preferred.
+
+        Raises:
+            BuildFailed: this host has none that the code allows.
+        """
+        required = self.required_python()
+        if not python and (preferred := detect.preferred_python(self._source, self._read)):
+            with suppress(BuildFailed):
+                return find_interpreter(preferred, required)
+            self._log.write(f"this host has no Python {preferred}, which .python-version names")
+        return find_interpreter(python, required)
 
     def packages(self, lines: Sequence[str], python: str, allowed: Sequence[str]) -> Packages:
         """Return the packages for a version of Python, with the requirements `lines` of the processor.
@@ -166,14 +183,24 @@ class CodePackages:
         if place.is_file():
             yield place.read_bytes()
             return
-        yield from (file.read_bytes() for name in _BUILD_FILES for file in sorted(place.glob(name)))
+        files = (place / name for name in _DECLARATIONS)
+        declarations = b"\0".join(file.read_bytes() for file in files if file.is_file())
+        yield declarations
         is_imported = Path(found.home).is_relative_to(path)
         for file in _source_files(place, skipped=BUILD_FOLDERS):
+            if _lists_packages(file.relative_to(place), declarations):
+                yield file.read_bytes()
             if path in found.compiled or file.suffix.lower() in _NATIVE:
                 yield bytes(file.relative_to(place))
                 content = file.read_bytes()
                 if not (is_imported and _is_plain_module(file, content)):
                     yield content
+
+
+def _lists_packages(file: Path, declarations: bytes) -> bool:
+    """Return whether a build may read dependencies from a file: by its usual name, or because it names the file."""
+    is_named = file.parts[0].startswith("requirements") or os.fsencode(file.name) in declarations
+    return is_named and file.suffix in _LISTS
 
 
 def _is_plain_module(file: Path, content: bytes) -> bool:

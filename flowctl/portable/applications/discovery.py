@@ -27,6 +27,7 @@ _DESCRIBERS = {
     "django": "flowctl.portable.django.description",
 }
 """Modules whose `describe(target)` returns the fields of `probes.Description`, or raises `LookupError`."""
+NETWORK_VARIABLE = "FLOWCTL_NETWORK"
 TIME_LIMIT = 300
 """Seconds that an import may take."""
 _OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "/etc/ssl/")
@@ -64,11 +65,20 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
     report["variables"] = sorted(variables)
+    _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report["interpreter"] = sys.executable
     with open(report_file, "w", encoding="utf-8", errors="replace") as stream:
         json.dump(report, stream, ensure_ascii=False)
     os._exit(0)  # modules may have started threads
+
+
+def _add_loaded_network(description: dict[str, Any], before: dict[str, str]) -> None:
+    """Count a network as chosen if the import has set its variable, as `load_dotenv()` does."""
+    named = os.environ.get(NETWORK_VARIABLE)
+    is_loaded = named and named != before.get(NETWORK_VARIABLE)
+    if description and is_loaded and not description["is_chosen"]:
+        description.update(network=named, is_chosen=True)
 
 
 def _time_out(*_: object) -> NoReturn:

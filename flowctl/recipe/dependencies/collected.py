@@ -37,7 +37,7 @@ class Tool(StrEnum):
     POETRY = "poetry"
     PYLOCK = "pylock"
     PIP = "pip"
-    UV_PIP = "uv pip"  # a requirements file with packages that have settings of uv
+    UV_PIP = "uv pip"  # a requirements file whose project or packages have settings of uv
     ANY = "any"  # standard metadata, which means the same to pip and uv
 
 
@@ -95,7 +95,7 @@ class Dependencies:
     addresses: list[str] = field(default_factory=list)
     """The indexes, repositories and remote files that they name."""
     index: str = ""
-    """The index with which requirements files replace PyPI."""
+    """The index with which requirements files, or the settings of the project, replace PyPI."""
     extra_indexes: list[str] = field(default_factory=list)
     """Their further indexes."""
     locked: dict[str, list[str]] = field(default_factory=dict)

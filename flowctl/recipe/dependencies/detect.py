@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import AUTO, Source
-from flowctl.recipe.dependencies import locks, pyproject, unlocked
+from flowctl.recipe.dependencies import locks, project_indexes, pyproject, unlocked
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
     Tool,
@@ -47,6 +47,15 @@ def required_python(source: Source, read: Read) -> str:
     return ""
 
 
+def preferred_python(source: Source, read: Read) -> str:
+    """Return the version in the `.python-version` of the code, such as 3.12; empty if it has none."""
+    for folder in _folders(source) if source.dependencies else ():
+        text = read(posixpath.normpath(f"{folder}/.python-version")) or ""
+        if found := re.search(r"^(?:c?python[-@]?)?(3\.\d+)", text, re.MULTILINE):
+            return found[1]
+    return ""
+
+
 def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
     """Return what the code of a source needs with this version of Python.
 
@@ -68,6 +77,8 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             raise ValueError("there is no such file, or it is not uploaded")
         _read_file(found, folder, extras, groups)
         _add_tool_settings(found)
+        if source.dependencies:
+            project_indexes.add(found)
     if not found.file:
         found.imported.clear()  # without packages it needs no environment
         found.compiled.clear()

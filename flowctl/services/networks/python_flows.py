@@ -103,7 +103,7 @@ def _application(
     found = recipes.from_values(
         _with_both(values), f"--{framework} {target}", project, discovery.find
     )
-    named = replace(found, spec=replace(found.spec, name=discovery.network))
+    named = replace(found, spec=replace(found.spec, name=discovery.network.name))
     return recipes.with_findings(named, discovery)
 
 

@@ -143,7 +143,7 @@ def _complete(text: str, source: str, folder: Path, applied: FindApplied | None)
 
 def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
     """Return a recipe with what the import of its applications has shown."""
-    warnings = list(dict.fromkeys(discovery.warnings))
+    warnings = list(dict.fromkeys([*discovery.network.warnings, *discovery.warnings]))
     if any(processor.source.django for processor in recipe.spec.processors):
         warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
     return msgspec.structs.replace(

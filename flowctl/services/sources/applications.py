@@ -16,12 +16,14 @@ from flowctl.errors import FlowError, InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
+from flowctl.portable.applications.discovery import NETWORK_VARIABLE
 from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
 from flowctl.services.sources import env_files, installed_versions, shell_variables
 from flowctl.services.sources.application_hosts import Hosts
+from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences
 from flowctl.services.sources.probes import Description, Report, probe
 from flowctl.services.sources.project_files import file_statuses
@@ -40,7 +42,7 @@ class Discovery:
         cores: int,
         *,
         hosts_of: Callable[[str], Hosts] | None = None,
-        network_of: Callable[[Source, Description, Callable[[str], None]], str] | None = None,
+        network_of: Callable[[Source, Description], NetworkChoice] | None = None,
         is_private: bool = False,
         applied: Callable[[str], NetworkSpec | None] | None = None,
     ) -> None:
@@ -50,10 +52,12 @@ class Discovery:
         self._hosts_of = hosts_of
         """Returns the hosts for a network; None if a recipe names the kind of source."""
         self._network_of = network_of
-        """Chooses the network, and may warn; None if the application alone names it."""
+        """Chooses the network; None if the application alone names it."""
         self._is_private = is_private
         """Whether it runs in a private instance, which may have the whole shell."""
-        self.network = ""
+        self._named_network = ""
+        """The network that the settings of an earlier application of this command name."""
+        self.network = NetworkChoice("")
         self.warnings: list[str] = []
         self.notes: list[str] = []
         self.unset: set[str] = set()
@@ -75,7 +79,7 @@ class Discovery:
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = self._network(source, report.description)
-        hosts = self._hosts_of(self.network) if self._hosts_of else None
+        hosts = self._hosts_of(self.network.name) if self._hosts_of else None
         copy = CopyDifferences(root, report, uploaded)
         is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
@@ -96,16 +100,26 @@ class Discovery:
         applied = partial(self._applied_processors, source, report.description)
         return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
 
-    def _network(self, source: Source, found: Description) -> str:
-        if self._network_of is None:
-            return found.network
-        return self._network_of(source, found, self.warnings.append)
+    def _network(self, source: Source, found: Description) -> NetworkChoice:
+        """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""
+        if self._hosts_of is None:
+            return NetworkChoice(found.network)
+        if found.is_chosen and self._named_network not in ("", found.network):
+            raise Refused(
+                f"the applications send to different networks: {self._named_network} and {found.network}",
+                remedy="name the same network in both, or apply each one alone",
+            )
+        if found.is_chosen:
+            self._named_network = found.network
+        if self._named_network:
+            found = replace(found, network=self._named_network, is_chosen=True)
+        return self._network_of(source, found) if self._network_of else NetworkChoice(found.network)
 
     def _applied_processors(
         self, source: Source, found: Description, network: str
     ) -> list[ProcessorSpec]:
         """Return those of a Celery application; without a recipe, it names the network itself."""
-        name = self.network if self._hosts_of else network
+        name = self.network.name if self._hosts_of else network
         spec = self._applied(name) if self._applied and source.celery else None
         return [
             item
@@ -342,7 +356,7 @@ def _import_path(folders: Iterable[str]) -> dict[str, str]:
 
 
 def _is_of_flowctl(name: str) -> bool:
-    return name.startswith("FLOWCTL_")
+    return name.startswith("FLOWCTL_") and name != NETWORK_VARIABLE
 
 
 def _given_variables(spec: ProcessorSpec) -> dict[str, str]:

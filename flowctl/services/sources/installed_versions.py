@@ -68,6 +68,17 @@ def unpinned(found: Dependencies, here: Mapping[str, str]) -> Iterator[str]:
         )
 
 
+def forked(found: Dependencies, here: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning that names the packages of `here` whose locked version depends on the Python of a host."""
+    names = [name for name, versions in found.locked.items() if len(set(versions)) > 1]
+    if names := sorted(set(names) & here.keys()):
+        version = ".".join(found.python.split(".")[:2])
+        yield printable(
+            f"{found.file} has several versions of {first_of(names)}, among which each host chooses "
+            f'by its Python; to get those of this environment, set `python` to "{version}"'
+        )
+
+
 def _ranges(found: Dependencies) -> dict[str, SpecifierSet]:
     """Return the versions that the requirements and constraints allow of each package from an index."""
     ranges: dict[str, SpecifierSet] = {}

@@ -289,6 +289,8 @@ def _version_warnings(spec: ProcessorSpec, found: Dependencies, *, is_new: bool)
         yield from installed_versions.differences(found, here)
         if is_new:
             yield from installed_versions.unpinned(found, here)
+        if is_new and not spec.python:
+            yield from installed_versions.forked(found, here)
 
 
 def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:

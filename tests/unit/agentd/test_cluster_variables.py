@@ -39,11 +39,10 @@ def test_an_application_gets_them_unless_it_has_its_own() -> None:
     offered = {"FLOWCTL_DATA": "/data"}
     source = Source(kind=SourceKind.PATH, path="/shop", celery="shop")
     spec = ProcessorSpec(name="p", source=source)
-    assert for_processor(spec, "shop", offered, ["FLOWCTL_FILES"]) == offered | {
-        "FLOWCTL_PARENT_NETWORK": "shop"
-    }
-    assert for_processor(spec, "shop", offered, ["FLOWCTL_HOME"]) == {}
-    assert for_processor(replace(spec, run_as="nobody"), "shop", offered, []) == {}
+    network = {"FLOWCTL_PARENT_NETWORK": "shop"}
+    assert for_processor(spec, "shop", offered, ["FLOWCTL_FILES"]) == offered | network
+    assert for_processor(spec, "shop", offered, ["FLOWCTL_HOME"]) == network
+    assert for_processor(replace(spec, run_as="nobody"), "shop", offered, []) == network
 
 
 def test_an_upload_gets_them_only_in_a_private_instance(tmp_path: Path) -> None:

@@ -9,6 +9,7 @@ import sys
 import threading
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,7 +18,9 @@ from agentd import environments
 from agentd.environments import build, check_requirements, log_path, prune
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning import installers
+from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.interpreters import own_interpreter
+from agentd.provisioning.packages import CodePackages
 from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed
@@ -27,6 +30,7 @@ from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, Source
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from tests.inbox import TIMEOUT
 from tests.needs import SERVERS, need_program
+from tests.projects import write
 from tests.repositories import Repository
 from tests.wheels import local_package, wheel
 
@@ -344,3 +348,19 @@ def test_other_content_of_the_cache_folder_is_not_pruned(settings: Settings) -> 
         file.touch()
     assert prune(set(), settings=settings, clock=Later(timedelta(days=800))) == []
     assert all(file.exists() for file in files)
+
+
+def test_a_change_of_dynamic_dependencies_needs_another_environment(tmp_path: Path) -> None:
+    table = '[project]\nname = "shop"\ndynamic = ["dependencies"]\n'
+    table += '[tool.setuptools.dynamic]\ndependencies = {file = ["deps/main.in"]}'
+    source = Source(kind=SourceKind.PROJECT, module="shop", dependencies="auto")
+    code = SimpleNamespace(checkout="c", paths=())
+
+    def inputs(files: dict[str, str]) -> tuple[object, ...]:
+        write(tmp_path / "checkouts" / "c", {"pyproject.toml": table, **files})
+        needs = CodePackages(source, code, tmp_path, BuildLog(tmp_path / "log"))
+        return needs.packages((), "3.12.1", ()).inputs
+
+    first = inputs({"deps/main.in": "own==1", "notes.txt": "a"})
+    assert inputs({"notes.txt": "b"}) == first
+    assert inputs({"deps/main.in": "own==2"}) != first

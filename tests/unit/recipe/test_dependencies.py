@@ -9,8 +9,8 @@ import pytest
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source, SourceKind
 from flowctl.recipe.dependencies.collected import Dependencies, Tool
-from flowctl.recipe.dependencies.detect import read_dependencies, required_python
-from flowctl.services.sources.installed_versions import differences, unpinned
+from flowctl.recipe.dependencies.detect import preferred_python, read_dependencies, required_python
+from flowctl.services.sources.installed_versions import differences, forked, unpinned
 
 PYPROJECT = """
 [project]
@@ -402,3 +402,15 @@ def test_a_folder_for_another_platform_is_not_imported(files: dict[str, str], sy
     found = read({name: text.replace("SYSTEM", system) for name, text in files.items()} | COMMON)
     assert ("libs/common" in found.folders) == (system == "linux")
     assert ("common" in found.imported) == (system == "linux")
+
+
+def test_a_lock_with_versions_for_several_pythons_is_named() -> None:
+    files = {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK}
+    (warning,) = forked(read(files), {"base": "3", "web": "1.5"})
+    assert "several versions of base, " in warning
+    assert warning.endswith('set `python` to "3.12"')
+
+
+@pytest.mark.parametrize("text", ["3.12\n", "# pinned\ncpython@3.12.4\n"])
+def test_the_file_python_version_is_preferred(text: str) -> None:
+    assert preferred_python(source(), {".python-version": text}.get) == "3.12"

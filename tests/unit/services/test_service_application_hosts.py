@@ -250,4 +250,46 @@ def test_versions_that_differ_from_the_pins_are_named(
 ) -> None:
     Path("requirements.txt").write_text("celery\nsix==1.16.0\n")
     found["versions"] = {"celery": "5.7.0", "Six": "1.17.0"}
-    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(apply(control)[1], "installed here")
+    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(
+        apply(control)[1], "installed here"
+    )
+
+
+def with_task(network: str, task: str) -> Description:
+    sockets = {"other-tasks": {"task": "other-tasks"}, "task": {"task": task}}
+    return structs.replace(TASKS, network=network, processors={"celery": {"sockets": sockets}})
+
+
+def test_another_project_with_the_same_module_is_not_replaced(
+    control: Control, found: dict[str, Any]
+) -> None:
+    found["description"] = with_task("billing", "billing.invoice")
+    applying.carry_out(control, [planned(control)])
+    found["description"] = with_task("shop", "shop.mail")
+    plan = planned(control, "billing")
+    assert plan.recipe.spec.name == "shop"
+    assert not [text for text in plan.warnings if "fire in both" in text]
+    applying.carry_out(control, [plan])
+    found["description"] = with_task("shop", "reports.render")
+    assert warning(planned(control), "lacks at least half of the tasks of network shop")
+    with pytest.raises((Refused, RecipeError), match="billing and shop both have other tasks"):
+        planned(control, "billing")
+
+
+def test_the_network_in_the_settings_of_django_also_gets_celery(
+    control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sockets = {"other-tasks": {"task": "other-tasks"}}
+    django = Description(
+        network="staging",
+        is_chosen=True,
+        default="default",
+        processors={"default": {"sockets": sockets}},
+    )
+
+    def probe(source, *_):
+        return Report(**found | {"description": django if source.django else TASKS})
+
+    monkeypatch.setattr(applications, "probe", probe)
+    (recipe,) = python_flows.read("--celery shop --django shop.settings", control=control)
+    assert recipe.spec.name == "staging"

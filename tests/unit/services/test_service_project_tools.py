@@ -355,3 +355,34 @@ def test_extension_modules_of_the_project_are_built(control: Control, project: P
     apply(control, write(project, {TASKS: "from ._fast import VALUE\ndef f(): return VALUE"}))
     assert run_python(control, "import shop.tasks; print(shop.tasks.f())") == "7\n"
     assert built(control).python == first.python
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"uv.toml": '[[index]]\nname = "corp"\nurl = "URL"'},
+        {"pyproject.toml": '[tool.uv.pip]\nindex-url = "URL"'},
+    ],
+    ids=["uv.toml", "tool.uv.pip"],
+)
+@pytest.mark.slow
+def test_a_requirements_file_uses_the_indexes_in_the_settings_of_uv(
+    control: Control, project: Path, indexes: Indexes, settings: dict[str, str]
+) -> None:
+    url = f"{indexes.url}/private".replace("://", f"://{USER}:{PASSWORD}@")
+    files = {name: text.replace("URL", url) for name, text in settings.items()}
+    write(project, {"requirements.txt": "own==1.0", **files})
+    apply(control, project)
+    assert origins(control) == {"own": "1.0 private"}
+
+
+@pytest.mark.quick
+def test_further_requirements_use_the_index_of_the_project(
+    control: Control, project: Path, indexes: Indexes
+) -> None:
+    settings = f'[[tool.uv.index]]\nname = "corp"\nurl = "{indexes.url}/private"'
+    write(project, {"pyproject.toml": pyproject(more=settings)})
+    apply(control, project)
+    keys = with_secret(control, "UV_INDEX_CORP_PASSWORD", UV_INDEX_CORP_USERNAME=USER)
+    apply(control, project, keys | {"requirements": ["own==1.0"]})
+    assert origins(control) == {"own": "1.0 private"}
