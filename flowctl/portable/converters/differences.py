@@ -73,6 +73,20 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
             yield found._replace(is_default=True) if is_default else found
 
 
+def leaves(value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the innermost parts of a value with their paths; a part that occurs again is skipped."""
+    waiting = [("", value)]
+    seen = set()
+    while waiting:
+        path, part = waiting.pop()
+        inner = _parts(part)
+        if inner is None:
+            yield path, part
+        elif id(part) not in seen:
+            seen.add(id(part))
+            waiting += [(path + step, item) for step, item in inner.items()]
+
+
 def is_equal(sent: Any, arrived: Any) -> bool:
     """Return whether values are equal; those of one class that cannot be compared count as equal."""
     if isinstance(sent, datetime) and isinstance(arrived, datetime) and sent != arrived:

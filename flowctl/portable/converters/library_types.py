@@ -8,14 +8,16 @@ import re
 import reprlib
 import sys
 import typing
+from functools import lru_cache
 from importlib import import_module
 from typing import Any, Callable, NamedTuple
 
 from flowctl.portable.converters import unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
-from flowctl.portable.converters.differences import Difference, differences, field_names
+from flowctl.portable.converters.differences import Difference, differences, field_names, leaves
 from flowctl.portable.converters.record_types import check_subclass
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
+from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET, unmarked
 
@@ -69,7 +71,41 @@ def _library(hint: Any, codec: _Codec) -> Converter:
                 _warn(name, difference)
         return written
 
-    return Converter(name, dump, load, lambda defs: merge_definitions(_schema(codec.schema), defs))
+    dump_all = _without_file_copies(dump, codec)
+    return Converter(
+        name, dump_all, load, lambda defs: merge_definitions(_schema(codec.schema), defs)
+    )
+
+
+def _without_file_copies(dump: Callable[[Any], Any], codec: _Codec) -> Callable[[Any], Any]:
+    """Return a `dump` that looks for file copies where it fails, or where the type has paths."""
+
+    @lru_cache(maxsize=1)
+    def has_paths() -> bool:
+        return 'path"' in json.dumps(_schema(codec.schema), default=str)
+
+    def checked(value: Any) -> Any:
+        try:
+            written = dump(value)
+        except Mismatch:
+            _refuse_file_copies(value)
+            raise
+        if has_paths():
+            _refuse_file_copies(value)
+        return written
+
+    return checked
+
+
+def _refuse_file_copies(value: Any) -> None:
+    """Refuse a `FileCopy` inside a model, of which its library would write at most the name."""
+    for path, part in leaves(value):
+        if isinstance(part, FileCopy):
+            raise Mismatch(
+                "a model of pydantic or msgspec cannot carry a FileCopy; "
+                "make the file a separate argument, or use a dataclass",
+                path,
+            ) from None
 
 
 def _schema(make: Callable[[], Any]) -> Any:
