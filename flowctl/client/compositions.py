@@ -21,8 +21,13 @@ def app_of(composition: Composition[Any]) -> Any:
     """Return the app of all steps of a composition.
 
     Raises:
-        InvalidInput: they belong to several.
+        InvalidInput: they belong to several, or there is no step.
     """
+    if composition.app is None:
+        raise InvalidInput(
+            "a composition without steps cannot be sent: it belongs to no app",
+            remedy="use task.map(values), which takes an empty list",
+        )
     names = {composition.app.name, *(step.target.app.name for step in steps_of(composition.tree))}
     if len(names) > 1:
         raise InvalidInput(

@@ -218,7 +218,7 @@ class Pattern(PatternPart):
         return self.session
 
 
-Parts: TypeAlias = PatternPart | Sequence[PatternPart]
+Parts: TypeAlias = PatternPart | Iterable[PatternPart]
 
 
 @overload
@@ -231,6 +231,7 @@ def pipeline(*steps: Any) -> Any:
     The result is that of the last step; an empty pipeline returns its input. For tasks, prefer `first | second`,
     whose types are checked.
     """
+    steps = compositions.with_lists(steps)
     if _are_of_tasks(steps):
         return compositions.pipeline(*steps)
     made = _parts(steps)
@@ -259,7 +260,7 @@ def parallel(
 @overload
 def parallel(*branches: Composition[A]) -> Composition[tuple[A, ...]]: ...
 @overload
-def parallel(branches: Sequence[Composition[A]], /) -> Composition[list[A]]: ...
+def parallel(branches: Iterable[Composition[A]], /) -> Composition[list[A]]: ...
 @overload
 def parallel(first: Composable[P, A], /, *others: Composable[P, A]) -> Chain[P, list[A]]: ...
 def parallel(*branches: Any, errors: str = "stop") -> Any:
@@ -271,6 +272,7 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     Branches may also be tasks, or compositions with their own arguments. The result of
     `parallel(stock.s(1), price.s(2))` is a tuple.
     """
+    branches = compositions.with_lists(branches)
     if _are_of_tasks(branches):
         return compositions.parallel(*branches, errors=errors)
     made = _parts(branches)
@@ -288,6 +290,7 @@ def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "st
     Raises:
         InvalidInput: `final` is missing.
     """
+    branches = compositions.with_lists(branches)
     if final is None:
         if not branches or isinstance(branches[-1], list | tuple):
             raise InvalidInput("a funnel needs `final`", remedy="funnel([a, b], c)")

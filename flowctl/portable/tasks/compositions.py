@@ -11,7 +11,7 @@ A program sends a composition, and a task returns it. It runs as a canvas, so no
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence, ValuesView
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
@@ -211,7 +211,7 @@ def are_of_tasks(parts: Sequence[Any]) -> bool:
 
 def pipeline(*steps: Any) -> Any:
     """Return the same as `first | second | ...`."""
-    chained, *others = flattened(steps)
+    chained, *others = flattened(with_lists(steps))
     for step in others:
         chained |= step
     return chained
@@ -224,6 +224,7 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     """
     if errors != "stop":
         raise TypeError('tasks have no `errors`; use task.map(values, on_failure="omit")')
+    branches = with_lists(branches)
     parts = flattened(branches)
     if parts and not any(isinstance(part, Composition) for part in parts):
         return _SameInput([composable(part) for part in parts])
@@ -240,6 +241,12 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
 
 def _as_list(converter: Converter) -> Converter:
     return converter._replace(name="list", load=lambda value: list(converter.load(value)))
+
+
+def with_lists(parts: Sequence[Any]) -> tuple[Any, ...]:
+    """Return the arguments of `parallel` or `pipeline`, with lists in place of generators and other iterators."""
+    lazy = (Iterator, ValuesView)
+    return tuple(list(part) if isinstance(part, lazy) else part for part in parts)
 
 
 def flattened(parts: Sequence[Any]) -> list[Any]:
