@@ -365,9 +365,11 @@ def result(
     """Print the result of a call, or of all call IDs on stdin, one per line.
 
     The result of a stream is preceded by its values; with --wait, they are printed as they come.
+    --timeout implies --wait.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
+    wait = wait or bool(timeout)
     with session.control(timeout=0.0 if name == "-" else limit, allow_older=True) as control:
 
         def answer_of(call_id: str) -> Answer:

@@ -38,7 +38,21 @@ Interrupt = Annotated[
     bool,
     typer.Option("--force", help="Interrupt running calls; they run again from the beginning."),
 ]
-Wait = Annotated[bool, typer.Option("--wait", help="Wait until the change is complete.")]
+
+
+def _note_unused_timeout(ctx: typer.Context, wait: bool) -> bool:
+    """Warn of --timeout without --wait; options that are given are read before the others."""
+    if not wait and ctx.params.get("timeout") and not ctx.resilient_parsing:
+        typer.echo("warning: the command does not wait; add --wait to --timeout", err=True)
+    return wait
+
+
+Wait = Annotated[
+    bool,
+    typer.Option(
+        "--wait", help="Wait until the change is complete.", callback=_note_unused_timeout
+    ),
+]
 Timeout = Annotated[
     str,
     typer.Option("--timeout", help="Maximum time to wait, such as 30s or 5m (default: no limit)."),
