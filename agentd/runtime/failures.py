@@ -23,6 +23,8 @@ _RUN_USER_CODE = (
     "importlib/__init__.py",
     "asyncio/base_events.py",
     "flowctl/portable/django/loading.py",
+    "flowctl/portable/tasks/hooks.py",
+    "agentd/local/shared_process.py",
 )
 """Files outside this folder through which the executor runs the user's code."""
 _STANDARD = os.path.dirname(os.__file__) + os.sep

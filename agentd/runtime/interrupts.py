@@ -28,7 +28,7 @@ LINE_INTERVAL = 4.0
 
 
 class CallTimeout(TimeoutError):
-    """The call exceeded the `timeout` of its processor."""
+    """The call exceeded the `timeout` of its task or processor."""
 
 
 class CallCancelled(BaseException):
@@ -95,7 +95,7 @@ class Interrupts:
 
 def timeout_error() -> CallTimeout:
     """Return the exception for a call that takes too long."""
-    return CallTimeout("the call exceeded the timeout of its processor")
+    return CallTimeout("the call exceeded its timeout")
 
 
 interrupts = Interrupts()

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from agentd.worker.call.failure_hints import with_hint
 from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.sent_calls import (
     NoTarget,
@@ -411,6 +412,7 @@ def _route_failure(
 ) -> Finished:
     failure = outcome.failure
     assert failure is not None
+    failure = with_hint(failure, message, route.socket)
     failure = failure_document(failure, message, route.socket.name, route.worker, outcome.input)
     tickets = _unfinished_tickets(route, message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]

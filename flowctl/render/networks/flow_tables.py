@@ -24,6 +24,7 @@ from flowctl.model.networks.flow import (
     schedule_text,
 )
 from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.waits import Join
 from flowctl.model.networks.webhooks import PATH
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 
@@ -337,6 +338,13 @@ def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:
     return ("webhook", address), ("signature", signature)
 
 
+def _fields_of(socket: Socket, inbound: Sequence[Plug]) -> list[Field]:
+    """Return the fields for the sheet of a socket, with its join rule only if it has a join."""
+    spec = socket.spec
+    has_join = spec.join != Join() or spec.wait_all or any(plug.spec.argument for plug in inbound)
+    return [field for field in _without_pauses(SOCKETS) if has_join or field.key != "join"]
+
+
 def socket_sheet(
     socket: Socket,
     own_plugs: Sequence[Plug],
@@ -357,7 +365,7 @@ def socket_sheet(
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(_without_pauses(SOCKETS), socket, now)
+        properties=properties(_fields_of(socket, inbound), socket, now)
         + _own_limits(socket.spec)
         + _webhook(socket),
         document=builtin(socket)

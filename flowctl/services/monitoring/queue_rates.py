@@ -67,12 +67,12 @@ def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
     if live is None or not moving:
         return QueueRates(
             row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
-            reason=row.reason, target=row.target, delayed=row.delayed,
+            reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
         )  # fmt: skip
     return QueueRates(
         row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
         in_rate=live.in_rate, out_rate=live.out_rate,
         trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
         seconds=(live.fills_in or live.drains_in) if live.depth else None, limit=live.limit,
-        reason=row.reason, target=row.target, delayed=row.delayed,
+        reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
     )  # fmt: skip
