@@ -85,6 +85,11 @@ async def count_down(n: int) -> Composition[int] | int:
 
 
 @app.task
+def first_item(order: Order) -> str:
+    return order.items[0]
+
+
+@app.task
 def size(data: bytes) -> int:
     return len(data)
 

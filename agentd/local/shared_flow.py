@@ -46,6 +46,8 @@ class SharedFlow:
             for runner in load_runners(self.control, order, self._switcher):
                 self._runners.append(runner)  # it must be stopped even if the next one fails
                 found.append(runner)
+                processor = runner.assignment.processor.name
+                self.control.store.flows.save_tasks(network, processor, runner.tasks)
             self.queue.serve(found)
 
     def run(self, until: float = inf) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 from flowctl.authoring.positions import of_plug, of_task
 from flowctl.authoring.schema_fit import Schema, misfit, obstacle
+from flowctl.authoring.step_uses import is_step_of
 from flowctl.model.calls import field_paths
 from flowctl.portable.converters.conversion import list_of
 from flowctl.portable.converters.scalar_types import Converter
@@ -29,7 +30,8 @@ def type_warnings(app: App) -> list[str]:
         for mistake in _path_mistakes(task)
     ]
     for number, (source, target, keys) in enumerate(app.plugs):
-        mistakes = _plug_mistakes(app, _socket(source), _socket(target), keys)
+        mistakes = [*_plug_mistakes(app, _socket(source), _socket(target), keys)]
+        mistakes += _unfollowed(app, _socket(source), keys.get("on", "result"))
         found += [f"{of_plug(app, number)}: {mistake}" for mistake in mistakes]
     return found
 
@@ -56,6 +58,20 @@ def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) 
     expected = _input(app, target, keys.get("argument", ""))
     if expected and (reason := misfit(_schema(given), _schema(expected))):
         yield f"{target} takes {expected.name}, but its plug from {source} brings {given.name}: {reason}"
+
+
+def _unfollowed(app: App, source: str, outcome: str) -> Iterator[str]:
+    """Yield a warning if a plug for failures or rejections begins at a step of a composition."""
+    step = app.approvals.get(source) or app.tasks.get(source)
+    if step is None or outcome == "result":
+        return
+    for task in app.tasks.values():
+        if task is not step and is_step_of(step, task.function):
+            yield (
+                f"{source} is a step of the composition that {task.name}() returns, and a step does not"
+                f' follow its plug on="{outcome}"; {task.name}() fails with it, so plug that with on="error"'
+            )
+            return
 
 
 def _output(app: App, socket: str) -> Converter | None:

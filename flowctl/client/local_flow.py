@@ -27,7 +27,6 @@ from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import RESULT_PLUG
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
@@ -42,7 +41,7 @@ from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
-from flowctl.services.calls import approvals, calls, canvases, outcomes, reported_failures
+from flowctl.services.calls import approvals, calls, canvases, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
 from flowctl.services.local import imported_code, run_recipe
@@ -166,17 +165,20 @@ class LocalFlow:
         """Deliver a request to a webhook as `flowctl serve` does, but without checking a signature.
 
         The body is bytes or text with a `Content-Type` header, or a JSON value. A verification returns None.
+
+        Raises:
+            InvalidArguments: the body does not match the annotations, for which the server answers 422.
         """
-        from flowctl.services.calls import webhooks
+        from flowctl.services.calls import argument_checks, webhooks
 
         if not isinstance(body, bytes):
             body = body.encode() if isinstance(body, str) else payload(body).body
-        socket = self._socket(webhook)
+        socket = self._with_function(self._socket(webhook))
         named = {name.lower(): value for name, value in (headers or {}).items()}
         found = webhooks.read(socket, named, body)
         if isinstance(found, webhooks.Verification):
             return None
-        found.check(self._control, socket)
+        argument_checks.check_loaded(socket, [found.payload], is_delivery=True)
         return self._send(socket, found.payload, found.options, ids=found.ids)
 
     def pause(self) -> None:
@@ -224,7 +226,7 @@ class LocalFlow:
         """Return the results of a task or socket, oldest first."""
         socket = self._socket(task)
         finished = self._calls(CallStatus.FINISHED, socket.network, socket.name)
-        ids = [call.id for call in finished if call.plug != RESULT_PLUG]
+        ids = [call.id for call in finished]
         answers = outcomes.outcomes(self._control, ids)
         results = [result for id_ in ids if (result := answers[id_].result)]
         keeps_marks = not isinstance(task, str)
@@ -238,7 +240,7 @@ class LocalFlow:
         """
         found = self._calls(CallStatus.FAILED)
         self._seen.update(call.run_id for call in found)
-        return reported_failures.without_composing_tasks(self._control, found)
+        return found
 
     def check(self) -> None:
         """Raise the exception of the first failure that no error plug, `result` or `failures` has received."""
@@ -260,6 +262,14 @@ class LocalFlow:
             return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
         return sockets.find(self._control, f"{task.app.name}/{task.socket}")
+
+    def _with_function(self, socket: Socket) -> Socket:
+        """Return a socket with the parameters of its function, whose code is loaded for that."""
+        with self._lock:
+            self._load_code()
+        return replace(
+            socket, task=self._control.store.flows.socket(socket.name, socket.network).task
+        )
 
     def _opening(self) -> nullcontext[Control]:
         return nullcontext(self._control)
@@ -306,7 +316,7 @@ class LocalFlow:
                 [payload(None)],
                 SendOptions(key=key),
                 network=app.name,
-                values=composed.values,
+                composed=composed,
             )
             canvases.start(self._control, begun)
             self._run()

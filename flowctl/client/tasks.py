@@ -64,7 +64,7 @@ class ClusterDispatcher(Dispatcher):
             [payload(None)],
             SendOptions(key=key),
             network=session.settings.network,
-            values=composed.values,
+            composed=composed,
         )
         return Handle(session, pending, None, composition.result)
 

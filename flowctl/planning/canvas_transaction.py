@@ -108,8 +108,9 @@ class CanvasChanges:
             message = f"{describe_path(canvas.program, move.path)}: {failure.message}"
             failure = structs.replace(failure, message=message)
         self.broken.append((canvas, move.path, cause, failure))
+        status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
         for path in around(move.path):
-            self._close(place_id(canvas.id, path), CallStatus.CANCELLED)
+            self._close(place_id(canvas.id, path), status)
 
     def _moment(self) -> datetime:
         """Return the present time, each time slightly later, which keeps the order of branches."""
@@ -159,7 +160,7 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
         place_id(canvas.id, move.path),
         move.value,
         hops=canvas.hops,
-        canvas=Pointer(canvas.id, move.path, move.keep).text(),
+        canvas=Pointer(canvas.id, move.path, move.keep, canvas.is_composition).text(),
         sent_at=now,
     )
     return Outgoing(queue=f"{network if slash else canvas.network}.{socket}", message=message)

@@ -2,6 +2,7 @@
 
 import contextlib
 import importlib
+import json
 import os
 import signal
 import sys
@@ -92,3 +93,20 @@ def test_a_retry_continues_the_composition_and_its_gather(cluster, shop, ledger)
     assert handle.run_result(shop.summary, TIMEOUT) == ["2: 5.5"]
     assert ledger.read_text().splitlines().count("checkout 2") == 1
     assert cluster.json("errors")["items"] == []
+
+
+def test_commands_show_one_failure_and_retry_it_with_a_short_input(cluster, shop, ledger):
+    ledger.with_suffix(".repaired").unlink(missing_ok=True)
+    order = '{"id": 1, "items": ["pot"]}'
+    call = cluster.flowctl("send", "tasks.checkout", order).strip()
+    assert "KeyError" in cluster.invoke("result", call, "--timeout", "60s").stderr
+    assert "1 call failed" in cluster.invoke("wait", "run", call).stdout
+    (failure,) = json.loads(cluster.flowctl("errors", "-o", "json"))
+    assert failure["socket"] == "tasks.price"
+    assert (
+        "nothing was sent"
+        in cluster.invoke("errors", "retry", failure["id"], "--input", "3").stderr
+    )
+    cluster.flowctl("errors", "retry", failure["id"], "--input", '"tea"')
+    assert cluster.flowctl("result", call, "--timeout", "60s").strip() == '"1: 4.5"'
+    assert "does not wait" in cluster.invoke("scale", "tasks=2", "--timeout", "9s").stderr

@@ -2,7 +2,8 @@
 
 The result of a step goes only to its canvas, not over plugs. So does its failure, which is also
 stored as a dead letter from where it can be sent again, unless the canvas accepts failures as
-values. A rejection by a gate has no other destination there, so it is a failure.
+values. A rejection by a gate has no other destination there, so it is a failure, as is that of an
+approval in a composition.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from datetime import datetime
 from functools import lru_cache
 
 import msgspec
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
@@ -22,11 +23,11 @@ from agentd.worker.call.compositions import launch_composition
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl import decoding
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     BOUND,
     COMPLETE,
     FAILURE,
-    RESULT_PLUG,
     START,
     Canvas,
     Launch,
@@ -35,17 +36,26 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import as_json
-from flowctl.model.calls.messages import Failure, Gather, Message, run_attributes
+from flowctl.model.calls.messages import (
+    REJECTED,
+    RESULT_PLUG,
+    Failure,
+    Gather,
+    Message,
+    run_attributes,
+)
 from flowctl.model.calls.plug_messages import with_whole_input
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.collectors import NO_COLLECTORS
-from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.flow import Argument, PlugKind
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.steps import COMPOSITION
 from flowctl.recipe.syntax.expression import read
+from flowctl.text.formatting import first_of
 
-NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
+NOT_PASSED = Failure(type=REJECTED, message="the gate did not let it pass")
 
 
 def finish_call(
@@ -73,7 +83,38 @@ def _finish(
     if outcome.scatter:
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
     finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
+    if _is_rejected_step(finished.call, message):
+        _record_as_failed(finished, outcome.finished_at)
+    _warn_of_plugs(route, finished, outcome.finished_at)
     return _step(finished, message, outcome.input)
+
+
+def _is_rejected_step(call: Call, message: Message) -> bool:
+    if not (call.is_rejected and call.status is CallStatus.CANCELLED):
+        return False
+    pointer = read_pointer(message.canvas)
+    return pointer is not None and pointer.is_composition
+
+
+def _record_as_failed(finished: Finished, at: datetime) -> None:
+    """Make a rejection the one failure of its composition; it is final, and so has no dead letter."""
+    finished.call = structs.replace(finished.call, status=CallStatus.FAILED)
+    reason = finished.call.failure.message if finished.call.failure else ""
+    finished.events = (routing.call_event(finished.call, "failed", f"{REJECTED}: {reason}", at),)
+
+
+def _warn_of_plugs(route: CallRoute, finished: Finished, at: datetime) -> None:
+    """Add a warning to the output and the events of a step whose failure or rejection a plug would have taken."""
+    call = finished.call
+    if not (call.status is CallStatus.FAILED or call.is_rejected):
+        return
+    kind = PlugKind.REJECT if call.is_rejected else PlugKind.ERROR
+    if targets := [plug.spec.target for plug in route.outbound if plug.spec.kind is kind]:
+        note = (
+            f'this call is a step, so its plug on "{kind}" to {first_of(targets)} was not followed'
+        )
+        finished.call = structs.replace(call, output=f"{call.output}warning: {note}\n")
+        finished.events = (*finished.events, routing.call_event(call, "warning", note, at))
 
 
 def _start_or_fail(
@@ -104,6 +145,7 @@ def reject(
     """Return what is committed for a delivery that is given up without running; see `routing.reject`."""
     if message.canvas:
         finished = routing.reject(_alone(route), message, failure, at, given=given)
+        _warn_of_plugs(route, finished, at)
         finished = _step(finished, message, given)
     else:
         finished = routing.reject(route, message, failure, at, joined, given)
@@ -153,9 +195,20 @@ def _tree(expression: str) -> Node:
 def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
     """Fail as the canvas did: send over its error plugs; the dead letter is that of the step."""
     failure = decoding.decode(message.body, Failure)
-    finished = reject(route, message, failure, at, given=Value(msgspec.json.encode(failure.input)))
+    given = Value(msgspec.json.encode(failure.input))
+    finished = reject(route, message, structs.replace(failure, step=UNSET), at, given=given)
     finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+    if message.plug == RESULT_PLUG:
+        # Without a failed step, the failure is that of the task.
+        _mark_as_relay(finished, failure.step if isinstance(failure.step, str) else message.parent)
     return finished
+
+
+def _mark_as_relay(finished: Finished, step: str) -> None:
+    """Record that a call only repeats the failure of another."""
+    if failure := finished.call.failure:
+        finished.call = structs.replace(finished.call, failure=structs.replace(failure, step=step))
+        finished.events = tuple(event for event in finished.events if event.action != "failed")
 
 
 def _alone(route: CallRoute) -> CallRoute:

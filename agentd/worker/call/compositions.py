@@ -57,6 +57,7 @@ def launch_composition(
         gathers=message.gathers if outcome.gathers is None else outcome.gathers,
         hops=message.hops + 1,
         is_returned=True,
+        is_composition=True,
         values=composed.values,
         **run_attributes(message),
     )

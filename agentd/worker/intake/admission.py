@@ -32,11 +32,11 @@ from agentd.worker.intake.rate import TokenBucket
 from agentd.worker.intake.returned_line import ReturnedLine
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
-from flowctl.model.calls.canvas import BOUND, RESULT_PLUG
+from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import RESULT_PLUG, Failure
 from flowctl.model.calls.tags import TagRow, paths_checksum
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import Value

@@ -91,7 +91,7 @@ def delete(
 
 
 def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes: bool) -> None:
-    selection = replace(which, network=control.settings.network)
+    selection = replace(which, network=control.settings.network, all_records=True)
     _, total = calls.page(control, selection)
     session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
     show_deleted(session.flags, "call", call_changes.delete(control, selection))

@@ -33,6 +33,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     until: datetime | None = None
     text: str = ""
     """Part of the ID or of the failure message."""
+    all_records: bool = False
+    """Whether to include the relays of compositions, and among failed calls those that fail with a step."""
     ascending: bool = False
     """Whether the oldest calls come first, unless `sort` is given."""
     sort: str = ""
@@ -78,6 +80,8 @@ class RunCount(Struct, frozen=True, kw_only=True):
     waiting: int
     omitted: int = 0
     """Calls that make the run partial."""
+    relays: int = 0
+    """Relays of compositions, which count neither as calls nor as outputs."""
 
     def is_quiet(self, seeds: int) -> bool:
         """Return whether all calls that resulted from the `seeds` first messages have ended."""

@@ -8,7 +8,7 @@ from typing import Annotated
 
 from msgspec import Struct
 
-from flowctl.model.calls.messages import OMITTED, Failure
+from flowctl.model.calls.messages import OMITTED, REJECTED, RESULT_PLUG, Failure
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -71,6 +71,32 @@ class Call(Struct, frozen=True):
         """Whether it records that a gather or join lacks a value, which makes its run partial."""
         is_cancelled = self.status is CallStatus.CANCELLED
         return is_cancelled and self.failure is not None and self.failure.type == OMITTED
+
+    @property
+    def is_rejected(self) -> bool:
+        """Whether a person or a gate has rejected this very call."""
+        is_own = self.started_at is not None and not self.fails_with_step
+        return is_own and self.failure is not None and self.failure.type == REJECTED
+
+    @property
+    def fails_with_step(self) -> bool:
+        """Whether it has failed only because a step of its composition has."""
+        has_failed = self.status is CallStatus.FAILED
+        return has_failed and self.failure is not None and self.failure.is_of_step
+
+    @property
+    def failed_step(self) -> str:
+        """The ID of that step; empty for other calls, and for the patterns inside a composition."""
+        if self.failure and isinstance(self.failure.step, str):
+            return self.failure.step
+        return ""
+
+    @property
+    def is_relay(self) -> bool:
+        """Whether it has only passed on the outcome of a composition; if that went wrong, it counts as a call."""
+        if self.plug != RESULT_PLUG or self.replays:
+            return False
+        return self.status in (CallStatus.FINISHED, CallStatus.SUPERSEDED) or self.fails_with_step
 
 
 class Result(Value, frozen=True, kw_only=True):

@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
+    RESULT_PLUG,
     Failure,
     Gather,
     Message,
@@ -36,8 +37,8 @@ FAILURE = "application/x-flowctl-failure+json"
 """Content type of a message that reports the failure of a canvas in a recipe."""
 START, COMPLETE = "start", "complete"
 """The sockets of a processor that is a canvas: one receives the input, the other forwards the result."""
-RESULT_PLUG = "(result)"
-"""The `plug` of a message that brings the outcome of a composition to the task that returned it, for its plugs."""
+STEP_FAILED = Failure(type="step", message="one of its steps has no result", step="")
+"""The failure of the patterns around a failed step of a composition."""
 DEEPEST = 200
 """Maximum nesting of patterns."""
 
@@ -141,6 +142,8 @@ class Pointer(Struct, frozen=True):
     path: Path
     keep: bool = False
     """Whether a failure becomes a result here, without a dead letter."""
+    is_composition: bool = False
+    """See `Canvas.is_composition`."""
 
     def text(self) -> str:
         """Return the text for messages.
@@ -148,22 +151,25 @@ class Pointer(Struct, frozen=True):
         >>> Pointer("c1", (0, 17), keep=True).text()
         'c1:0.17?'
         """
-        return f"{self.canvas}:{path_text(self.path)}{'?' * self.keep}"
+        keep = "?" if self.keep else ""
+        composition = "!" if self.is_composition else ""
+        return f"{self.canvas}:{path_text(self.path)}{keep}{composition}"
 
 
 def read_pointer(text: str) -> Pointer | None:
     """Return the pointer in a message, or None if there is no valid one.
 
-    >>> read_pointer("c1:0.17?")
-    Pointer(canvas='c1', path=(0, 17), keep=True)
+    >>> read_pointer("c1:0.17?!")
+    Pointer(canvas='c1', path=(0, 17), keep=True, is_composition=True)
     >>> read_pointer("c1:"), read_pointer("nonsense"), read_pointer("c1:x")
-    (Pointer(canvas='c1', path=(), keep=False), None, None)
+    (Pointer(canvas='c1', path=(), keep=False, is_composition=False), None, None)
     """
     canvas, colon, place = text.rpartition(":")
+    place = place.removesuffix("!")
     path = read_path(place.removesuffix("?"))
     if not colon or not canvas or path is None:
         return None
-    return Pointer(CallId(canvas), path, place.endswith("?"))
+    return Pointer(CallId(canvas), path, place.endswith("?"), text.endswith("!"))
 
 
 def path_text(path: Path) -> str:
@@ -214,6 +220,8 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     hops: int = 0
     is_returned: bool = False
     """Whether the function of its call has returned it, as a composition."""
+    is_composition: bool = False
+    """Whether it is made of tasks. Its calls then fail with a step, and are no failures of their own."""
     values: tuple[dict[str, str], ...] = ()
     """See `Composed.values`."""
 

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, UnsetType, structs
 
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.values import Value
@@ -62,11 +62,23 @@ class Failure(Struct, frozen=True, kw_only=True):
     run_id: str = ""
     attempt: int = 1
     worker: str = ""
+    step: str | UnsetType = UNSET
+    """Only if a call has failed with a step of its composition: the ID of that step, or empty for a pattern."""
     input: object = None
     """The input of the function; a record or a reply omits one above 64 KiB."""
     details: object = None
     """Details as JSON; for `schema`, the violations with their paths."""
 
+    @property
+    def is_of_step(self) -> bool:
+        """Whether it only repeats the failure of a step of a composition."""
+        return self.step is not UNSET
+
+
+REJECTED = "rejected"
+"""The type of the failure of a call that a person or a gate has rejected."""
+RESULT_PLUG = "(result)"
+"""The `plug` of a message that brings the outcome of a composition to the task that returned it, for its plugs."""
 
 UNKNOWN_TOTAL = 2**62
 """The `total` of the values of a stream: an absence after the last one has the real number."""

@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
@@ -66,6 +67,8 @@ def _time(value: Any, _now: datetime) -> str:
 
 def failure_text(call: Call) -> str:
     """Return the exception of a call in one line; empty if it did not fail."""
+    if call.fails_with_step:
+        return f"with its step {call.failed_step[:12]}" if call.failed_step else "with a step"
     return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
 
 
@@ -200,7 +203,7 @@ def summarize_run(values: Sequence[Call]) -> RunRow:
         network=first.network,
         socket=first.socket,
         calls=len(values),
-        failed=sum(call.status is CallStatus.FAILED for call in values),
+        failed=len(own_failures(values)),
         running=sum(call.status in ACTIVE for call in values),
         began_at=min(begins, default=None),
         seconds=(max(ends) - min(begins)).total_seconds() if begins and ends else None,

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from msgspec import structs
+
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.lines import Span
@@ -80,7 +82,7 @@ def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
     """Return the hops of a run in the order of time: of processors, or of sockets."""
     found: dict[tuple[str, bool], Hop] = {}
     sent = send_times(calls)
-    for call in sorted(calls, key=_moment):
+    for call in sorted(map(_by_its_function, calls), key=_moment):
         if call.plug:
             waited = wait(call, sent.get(call.id))
             before = found.get((call.plug, True), Hop(call.plug, True))
@@ -89,6 +91,13 @@ def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
         before = found.get((name, False), Hop(name, False, status=call.status))
         found[name, False] = _with(before, call, call.duration)
     return list(found.values())
+
+
+def _by_its_function(call: Call) -> Call:
+    """Return a task that only fails with a step as finished, so that the path shows one failure."""
+    if call.fails_with_step:
+        return structs.replace(call, status=CallStatus.FINISHED, failure=None)
+    return call
 
 
 def _moment(call: Call) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
@@ -24,7 +25,8 @@ _TITLE = 8
 
 def failures(calls: Sequence[CallRecords]) -> list[CallRecords]:
     """Return the calls that failed."""
-    return [records for records in calls if records.call.status is CallStatus.FAILED]
+    failed = {call.id for call in own_failures([records.call for records in calls])}
+    return [records for records in calls if records.call.id in failed]
 
 
 def count_calls(calls: Sequence[CallRecords]) -> int:
@@ -77,7 +79,9 @@ def _values(
         yield "input", _text(given), Tone.PLAIN
     if call.output:
         yield "output", [printable(row) for row in final_text(call.output).splitlines()], Tone.PLAIN
-    if call.failure:
+    if call.fails_with_step:
+        yield "failure", [failure_text(call)], Tone.DIM
+    elif call.failure:
         trace = call.failure.traceback.rstrip("\n").splitlines() or [failure_text(call)]
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
         if call.is_omitted:

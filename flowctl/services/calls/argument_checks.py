@@ -48,12 +48,17 @@ def check(
 
     The delivery to a webhook may have fields that the task does not declare.
     """
-    if not (problem := _problem(socket, payloads, is_delivery)):
+    if not _problem(socket, payloads, is_delivery):
         return
     # The known function may be that of earlier code: it is cached, and only running workers report a new one.
     socket = control.store.flows.socket(socket.name, socket.network)
-    problem = _problem(socket, payloads, is_delivery)
-    if problem and not health.unserved_reason(control, socket.network, socket.processor):
+    if not health.unserved_reason(control, socket.network, socket.processor):
+        check_loaded(socket, payloads, is_delivery=is_delivery)
+
+
+def check_loaded(socket: Socket, payloads: Sequence[Payload], *, is_delivery: bool) -> None:
+    """Do the same as `check`, for a socket whose function is known to be the present one."""
+    if problem := _problem(socket, payloads, is_delivery):
         remedy = f"flowctl describe socket/{socket.name}"
         raise InvalidArguments(f"nothing was sent to {socket.name}: {problem}", remedy=remedy)
 

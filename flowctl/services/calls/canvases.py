@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     DEEPEST,
     Canvas,
+    Composed,
     Launch,
     Node,
     Pipeline,
@@ -108,11 +109,11 @@ def prepare(
     network: str = "",
     first: int = 0,
     expects_reply: bool = False,
-    values: Sequence[dict[str, str]] = (),
+    composed: Composed | None = None,
 ) -> Begun:
     """Return a canvas for each payload; with `expects_reply`, the outcomes are sent to this process.
 
-    For `values`, see `Composed`.
+    `composed` is the composition of tasks that `program` belongs to, if any.
 
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
@@ -137,7 +138,8 @@ def prepare(
             program=program,
             name=name,
             reply_to=reply_to,
-            values=tuple(values),
+            is_composition=composed is not None,
+            values=composed.values if composed else (),
             **attributes,
         )
         for id_ in ids

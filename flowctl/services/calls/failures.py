@@ -17,7 +17,7 @@ from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
-from flowctl.services.calls import replays
+from flowctl.services.calls import replays, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
@@ -66,7 +66,8 @@ def message_of(call: Call) -> str:
 
 def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Call]]:
     found: dict[ErrorKind, list[Call]] = {}
-    for call in replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST))):
+    chosen = replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST)))
+    for call in reported_failures.at_steps(control, chosen):
         found.setdefault(kind_of(call), []).append(call)
     return found
 

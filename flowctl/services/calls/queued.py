@@ -18,6 +18,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery
 from flowctl.model.calls.messages import Failure, Message, Timer
+from flowctl.model.calls.relays import without_relays
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
@@ -163,15 +164,23 @@ def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
     return found if message.content_type else structs.replace(found, given=None)
 
 
+def _outputs(control: Control, call: Call) -> list[Call]:
+    """Return the calls that a call has sent, itself or by a relay."""
+    found: list[Call] = []
+    children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True, all_records=True))
+    for child in children:
+        found += _outputs(control, child) if child.is_relay else [child]
+    return found
+
+
 def records(control: Control, call: Call) -> CallRecords:
     """Return all records of a call."""
-    children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True))
     given, result = payloads(control, call)
     return CallRecords(
         call=call,
         given=given,
         result=result,
-        sent=children,
+        sent=_outputs(control, call),
         again=control.store.traffic.calls.replays([call.id]),
         events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
         tags=tags.of_run(control, call.run_id),
@@ -201,7 +210,7 @@ def run(control: Control, name: str) -> list[Call]:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return waits.with_held(control, calls.trace(control, name))
+        return without_relays(waits.with_held(control, calls.trace(control, name)))
     except NotFound:
         return [find(control, name).call]
 

@@ -20,10 +20,10 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
-from flowctl.model.calls.canvas import RESULT_PLUG, Pointer
-from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.canvas import Pointer
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
+    RESULT_PLUG,
     Failure,
     Gather,
     Message,
@@ -40,17 +40,14 @@ from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.formats.unset_marks import UNSET_MARK
 from flowctl.services import waiting
-from flowctl.services.calls import reported_failures, schedules
-from flowctl.services.calls.calls import sendable
+from flowctl.services.calls import replaced_inputs, reported_failures, schedules
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_descent, call_pages, tags
-from flowctl.services.values.edited_inputs import with_marks
 from flowctl.text.formatting import plural
 
 _FAR = 10_000
@@ -225,7 +222,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
             remedy=f"replay its task instead: flowctl replay {old.parent}",
         )
     socket = control.store.flows.socket(place, network)
-    edited = edited and _sendable_edit(control, network, old, edited)
+    edited = edited and replaced_inputs.prepare(control, [old], edited)
     message = new_message(
         control, old, _input_of(control, old, edited), schedules.due_of(control, old)
     )
@@ -271,7 +268,7 @@ def retry(
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
     if edited and calls:
-        edited = _sendable_edit(control, present[calls[0].id][0], calls[0], edited)
+        edited = replaced_inputs.prepare(control, calls, edited)
     found: list[Repeat] = []
     try:
         found.extend(_retry(control, calls, edited, once=once))
@@ -284,13 +281,6 @@ def retry(
                 [repeat.old for repeat in found], "", f"{plural(len(found), 'call')} sent again",
             )  # fmt: skip
     return found
-
-
-def _sendable_edit(control: Control, network: str, call: Call, edited: Payload) -> Payload:
-    """Return a new input for a call; if it is a copy with marks of unset fields, the changed ones are set."""
-    if UNSET_MARK in edited.body and (before := control.store.traffic.calls.input(call.id)):
-        edited = structs.replace(edited, body=with_marks(before.body, edited.body))
-    return sendable(control, network, [edited])[0]
 
 
 def _retry(
@@ -365,7 +355,10 @@ def retriable(
     chosen, gone = by_removed_socket(control, chosen)
     awaited = control.store.traffic.retries.find_awaited(chosen)
     chosen, stranded = _by_missing_letter(control, chosen, {call.id for call in awaited})
+    rejected = [call for call in reports if call.is_rejected]
+    reports = [call for call in reports if not call.is_rejected]
     kinds = (
+        (rejected, "of rejected approvals"),
         (ended, "of cancelled runs"),
         (gone, "of removed sockets"),
         (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
@@ -516,7 +509,9 @@ def _return_edited(
     message = structs.replace(
         letter,
         body=edited.body,
-        content_type=edited.content_type if argument else _type_of(control, call, edited),
+        content_type=edited.content_type
+        if argument
+        else replaced_inputs.content_type(control, call, edited),
         argument=argument,
         gathers=letter.gathers if is_value else _without_own_gather(letter),
         reason="",
@@ -557,15 +552,10 @@ def new_message(
 
 def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
     return (
-        Value(edited.body, _type_of(control, old, edited)) if edited else read_input(control, old)
+        Value(edited.body, replaced_inputs.content_type(control, old, edited))
+        if edited
+        else read_input(control, old)
     )
-
-
-def _type_of(control: Control, call: Call, edited: Payload) -> str:
-    """Return the content type of an edited input: of a join it names arguments, as before."""
-    before = control.store.traffic.calls.input(call.id)
-    joined = before is not None and before.content_type == ARGUMENTS
-    return ARGUMENTS if joined else edited.content_type
 
 
 def _send(control: Control, socket: Socket, message: Message, queue: str = "") -> None:

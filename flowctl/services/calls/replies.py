@@ -22,7 +22,7 @@ from flowctl.clock import until_deadline, within
 from flowctl.errors import NotFound, TimedOut
 from flowctl.forking import ProcessBound
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.canvas import Node
+from flowctl.model.calls.canvas import Composed, Node
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
 from flowctl.model.calls.timing import CallTimes
 from flowctl.model.ids import CallId
@@ -341,7 +341,7 @@ class Requester(ProcessBound):
         options: SendOptions = DEFAULT_OPTIONS,
         *,
         network: str = "",
-        values: Sequence[dict[str, str]] = (),
+        composed: Composed | None = None,
     ) -> list[PendingCall]:
         """Send each payload through a canvas, and return the pending calls.
 
@@ -357,7 +357,7 @@ class Requester(ProcessBound):
             options,
             network=network,
             expects_reply=True,
-            values=values,
+            composed=composed,
         )
         has_address = begun.expects_reply
         pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]

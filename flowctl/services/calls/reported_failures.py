@@ -13,18 +13,18 @@ from flowctl.errors import Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     COMPLETE,
-    RESULT_PLUG,
     START,
     Breakage,
     Pointer,
     place_id,
     result_id,
 )
-from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.calls.messages import INCOMPLETE, RESULT_PLUG, Message
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.networks.embedding import owner
 from flowctl.model.states import CallStatus
+from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
@@ -56,6 +56,11 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
                 f"call {call.id} of {call.socket} did not run, because a value is missing",
                 remedy=f"retry the failed value instead, which flowctl trace {call.id} shows",
             )
+        if _is_decided(call):
+            raise Refused(
+                f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision",
+                remedy=f"flowctl replay {call.run_id} starts the run again, and asks again",
+            )
         if not steps:
             raise Refused(
                 f"call {call.id} reports the failure of a canvas that has no failed step to retry",
@@ -68,13 +73,11 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
 
 
-def without_composing_tasks(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Return these failed calls, except for tasks that have only failed with a step of their composition."""
-    of_tasks = [
-        call for call in calls if call.socket.partition(".")[2] not in ("", START, COMPLETE)
-    ]
-    steps = failed_steps(control, of_tasks)
-    return [call for call in calls if not steps.get(call.id)]
+def at_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return these failed calls, with the failed steps in place of the calls that only fail with them."""
+    steps = failed_steps(control, [call for call in calls if call.fails_with_step])
+    found = {own.id: own for call in calls for own in steps.get(call.id) or [call]}
+    return list(found.values())
 
 
 def with_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -87,7 +90,9 @@ def with_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the failed steps behind each of these calls that is a report, also those of inner canvases."""
-    found: dict[CallId, list[Call]] = {call.id: [] for call in calls if _is_incomplete(call)}
+    found: dict[CallId, list[Call]] = {
+        call.id: [] for call in calls if _is_incomplete(call) or _is_decided(call)
+    }
     canvases = _canvases(control, calls)
     if not canvases:
         return found
@@ -185,6 +190,11 @@ def _returned_canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, 
 
 def _names_another(call: Call) -> bool:
     return call.failure is not None and call.failure.call_id not in ("", call.id)
+
+
+def _is_decided(call: Call) -> bool:
+    """Return whether a call is the approval of a composition, and was rejected."""
+    return call.is_rejected and call.socket.startswith(f"{APPROVALS}.")
 
 
 def _is_incomplete(call: Call) -> bool:

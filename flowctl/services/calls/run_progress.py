@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug, PlugKind, Track
 from flowctl.model.networks.naming import socket_queue, target_place
@@ -74,7 +75,7 @@ class RunProgress:
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
         if self._is_awaited and (awaited := control.store.traffic.retries.find_awaited(found)):
-            call = awaited[0]
+            call = next((own for own in found if own.id == awaited[0].failed_step), awaited[0])
             sentence = f"a gather or join waits for call {call.id} of {call.socket}"
             remedy = f"retry that call, or end the run: flowctl cancel --run {call.run_id}"
             return ConditionState(False, sentence, remedy)
@@ -92,7 +93,7 @@ class RunProgress:
     def _end(self, found: Sequence[Call], omitted: Call | None) -> ConditionState:
         unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
-        self.failed = sum(call.status is CallStatus.FAILED for call in latest_attempts(found))
+        self.failed = len(own_failures(latest_attempts(found)))
         if self._is_awaited:
             self.unrecorded = _unrecorded_processors(self._control, found)
         return self._done_state(failure, omitted, _outcome(found))
@@ -150,7 +151,7 @@ class RunProgress:
 def _outcome(found: Sequence[Call]) -> str:
     """Return how a run has ended, apart from omitted values."""
     latest = latest_attempts(found)
-    if failed := sum(call.status is CallStatus.FAILED and not call.is_unrun for call in latest):
+    if failed := sum(not call.is_unrun for call in own_failures(latest)):
         return f"over: {plural(failed, 'call')} failed"
     if cancelled := sum(map(_is_cancelled_by_user, latest)):
         return f"over: {plural(cancelled, 'call')} cancelled"

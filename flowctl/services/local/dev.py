@@ -177,7 +177,8 @@ def follow_log(control: Control) -> Iterator[list[logs.Line]]:
 
 def _latest_calls(control: Control) -> list[Call]:
     ended = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING)
-    return calls.page(control, CallFilter(status=ended, limit=200, most=0))[0]
+    found, _ = calls.page(control, CallFilter(status=ended, limit=200, most=0))
+    return [call for call in found if not call.fails_with_step]
 
 
 def _key(call: Call) -> tuple[object, ...]:

@@ -106,8 +106,8 @@ class SampleWriter:
 
     def _sampled(self, call: Call, given: Value | None, result: Value | None) -> ComparedCall | str:
         """Return a call as it runs again, or why it cannot."""
-        if call.failure and call.failure.type != "schema" and not call.duration:
-            return "the call ended before its function started"
+        if reason := _why_no_outcome(call):
+            return reason
         if given is None:
             return _UNRECORDED
         if (call.duration or 0.0) > self._seconds:
@@ -163,3 +163,12 @@ class SampleWriter:
 
 def _size(values: Iterable[Value]) -> int:
     return sum(full_size(value.body) for value in values)
+
+
+def _why_no_outcome(call: Call) -> str:
+    """Return why the record of a call is not the outcome of its function; empty if it is."""
+    if call.fails_with_step:
+        return "the call failed with a step of its composition"
+    if call.failure and call.failure.type != "schema" and not call.duration:
+        return "the call ended before its function started"
+    return ""

@@ -21,6 +21,7 @@ from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.relays import steps_in
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
@@ -343,13 +344,15 @@ def read_results(
     """Return the recorded results of a run that has ended."""
     ends = sinks(spec, given)
     results: dict[str, list[Result]] = {name: [] for name in ends}
+    recorded = control.store.traffic.calls.run(run_id) if count.omitted or count.relays else []
+    steps = steps_in(recorded)  # their results go to their compositions
     for call, result in control.store.traffic.calls.results_of(run_id, ends):
-        results.setdefault(call.socket, []).append(result)
+        if call.id not in steps:
+            results.setdefault(call.socket, []).append(result)
     failures, _ = control.store.traffic.calls.page(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
     held = stored_calls.count_approvals(control, run_id=run_id)
-    recorded = control.store.traffic.calls.run(run_id) if count.omitted else []
     return RunResults(
         run_id=run_id,
         count=count,

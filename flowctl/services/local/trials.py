@@ -9,13 +9,14 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from threading import Event
 
-from msgspec import Struct
+from msgspec import Struct, structs
 from msgspec.structs import replace
 
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import RESULT_PLUG, Payload
+from flowctl.model.calls.relays import without_relays
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs, Trial
@@ -101,12 +102,13 @@ def _records(
     """
     before = {(records.call.id, records.call.status): records for records in known}
     found = []
-    for listed in control.store.traffic.calls.run(run_id):
+    for listed in without_relays(control.store.traffic.calls.run(run_id)):
         records = before.get((listed.id, listed.status))
         if records is None:
             call = control.store.traffic.calls.get(listed.id)
             values = queued.payloads(control, call)
-            records = CallRecords(call, *values, sent=(), again=(), events=())
+            shown = structs.replace(call, parent=listed.parent)
+            records = CallRecords(shown, *values, sent=(), again=(), events=())
         found.append(records)
     return tuple(found)
 
@@ -119,6 +121,8 @@ def input_of(control: Control, name: str) -> SocketInputs:
         Refused: its input is not recorded.
     """
     found = queued.find(control, name)
+    if found.call.plug == RESULT_PLUG:  # its input is the outcome of its task
+        found = queued.find(control, found.call.parent)
     given = found.given or replays.read_input(control, found.call)
     return SocketInputs(
         socket=found.call.socket, payloads=(whole(control, _payload(found.call, given)),)

@@ -234,7 +234,7 @@ def content(control: Control) -> str:
         return ""
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
-    calls = plural(control.store.traffic.calls.count(CallFilter()), "call")
+    calls = plural(control.store.traffic.calls.count(CallFilter(all_records=True)), "call")
     depths = backlog.depths(control, queues.every_queue(control)).values()
     messages = sum(depth.total for depth in depths)
     return f"{networks}, {calls} and {plural(messages, 'message')}"

@@ -22,7 +22,7 @@ from flowctl.graph.build import Graph, VertexKind, around, build
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.graph.tasks import as_tasks
 from flowctl.model.calls.call_queries import InputRate
-from flowctl.model.calls.canvas import RESULT_PLUG, START, Step, nodes
+from flowctl.model.calls.canvas import START, Step, nodes
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
@@ -273,9 +273,7 @@ class FlowMeter:
     def _ended(self) -> dict[str, list[InputRate]]:
         """The calls of each socket whose function has run."""
         ran = [
-            pace
-            for pace in self.paces
-            if pace.status in (CallStatus.FINISHED, CallStatus.FAILED) and pace.plug != RESULT_PLUG
+            pace for pace in self.paces if pace.status in (CallStatus.FINISHED, CallStatus.FAILED)
         ]
         return group_by(ran, lambda pace: pace.socket)
 

@@ -147,7 +147,7 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
         if age.seconds >= kept[age.kind]:
             continue
         if age.kind == "calls":
-            older = CallFilter(network=network, until=_before(now, age))
+            older = CallFilter(network=network, until=_before(now, age), all_records=True)
             call_changes.check_locks_of(control, older)
         elif age.kind == "trash":
             thrown = control.store.journal.trash(_before(now, age))

@@ -12,6 +12,7 @@ from flowctl.errors import Denied, NotFound, Unavailable
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.relays import own_failures, without_relays
 from flowctl.model.calls.tags import FoundRun, Match, RunPlace, RunStatus, Selector
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue, is_trash
@@ -49,7 +50,7 @@ def describe(control: Control, match: Match) -> FoundRun:
     found = _calls_of(control, match.run_id)
     places = [*_places(control, found)] if found else [_unrecorded(control, match)]
     if not places:
-        last = max(found, key=lambda call: call.finished_at or match.at)
+        last = max(without_relays(found), key=lambda call: call.finished_at or match.at)
         is_superseded = last.status is CallStatus.SUPERSEDED
         places = [_place(RunStatus.DONE, last, "a later call ran instead" if is_superseded else "")]
     places = _with_present_names(control, places, found)
@@ -62,7 +63,7 @@ def describe(control: Control, match: Match) -> FoundRun:
         socket=first.socket if first else match.socket,
         began_at=(first and first.sent_at)
         or (match.at if match.at <= control.clock.now() else None),
-        calls=len(own),
+        calls=len(without_relays(own)),
         status=places[0].status,
         places=tuple(places),
         tags=tuple(tags.of_run(control, match.run_id)),
@@ -108,7 +109,7 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
         yield _queued(control, network, socket)
     latest = run_progress.latest_attempts(found)
     ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
-    failed = [call for call in ended if call.status is CallStatus.FAILED]
+    failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
         yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
@@ -116,7 +117,9 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
         if call.failure and call.is_omitted:
             yield _place(RunStatus.PARTIAL, call, call.failure.message)
     for call in ended:
-        if call.status is CallStatus.CANCELLED and not call.is_omitted:
+        # A canvas closes the patterns around a failed step in this way.
+        is_around_failure = bool(failed) and call.failure is None and "." not in call.socket
+        if call.status is CallStatus.CANCELLED and not (call.is_omitted or is_around_failure):
             yield _place(RunStatus.CANCELLED, call, _reason(call))
     yield from _next_places(control, found, has_open_calls=bool(waiting))
 

@@ -14,10 +14,10 @@ from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import RESULT_PLUG, START
+from flowctl.model.calls.canvas import START
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.messages import RESULT_PLUG, Message, Outgoing
 from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan, Skip, repeat_id
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
@@ -154,7 +154,7 @@ class _Planner:
         selected = [call for call in lineage.calls.values() if call.id in self._ids]
         origins = lineage.origins(selected)
         for call in (call for call in lineage.calls.values() if call.id in origins):
-            if call.id not in self._followers and "." in call.socket:
+            if call.id not in self._followers and "." in call.socket and not call.is_relay:
                 self._count(call, origins[call.id], lineage)
         if self._join_sockets:
             self._follow_into_joins(list(lineage.arrivals(selected, origins)))
@@ -200,7 +200,7 @@ class _Planner:
             self._unfinished[call.id] = source
         reached = self._plan.reached[socket := f"{call.network}/{call.socket}"]
         reached.calls += 1
-        reached.failed += call.status is CallStatus.FAILED
+        reached.failed += call.status is CallStatus.FAILED and not call.fails_with_step
         reached.runs += (socket, call.run_id) not in self._reached_runs
         self._reached_runs.add((socket, call.run_id))
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import RESULT_PLUG
+from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.calls.relays import own_failures
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
@@ -74,7 +75,8 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
 
 def _refuse_failures(found: list[Call]) -> None:
     """Raise `CallFailed` for the first of these calls that failed, or else for the first cancelled one."""
-    for status in (CallStatus.FAILED, CallStatus.CANCELLED):
-        for call in latest_attempts(found):
-            if call.status is status and "." in call.socket:
-                calls.refuse_failed(call)
+    latest = latest_attempts(found)
+    cancelled = [call for call in latest if call.status is CallStatus.CANCELLED]
+    for call in (*own_failures(latest), *cancelled):
+        if "." in call.socket:
+            calls.refuse_failed(call)

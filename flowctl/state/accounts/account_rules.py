@@ -8,8 +8,7 @@ its role; one that is not limited to networks also has each right "everywhere". 
 from __future__ import annotations
 
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
-from flowctl.model.calls.canvas import RESULT_PLUG
-from flowctl.model.calls.messages import OMITTED
+from flowctl.model.calls.messages import OMITTED, RESULT_PLUG
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_conditions import (

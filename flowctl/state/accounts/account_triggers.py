@@ -211,7 +211,8 @@ DECLARE
         WHEN NEW.status IN ('queued', 'received', 'waiting') THEN OLD.status IN ('failed', 'cancelled')
             AND NEW.finished_at IS NULL AND NEW.failure IS NULL AND NEW.error = ''
         -- The retry of a step closes the report that its canvas has failed.
-        WHEN NEW.status = 'superseded' THEN OLD.status = 'failed' AND right(OLD.socket, 9) = '.complete'
+        WHEN NEW.status = 'superseded' THEN OLD.status = 'failed'
+            AND (right(OLD.socket, 9) = '.complete' OR OLD.plug = '(result)')
             AND NEW.finished_at = OLD.finished_at AND NEW.failure IS NULL AND NEW.error = ''
         ELSE FALSE
     END;

@@ -10,6 +10,7 @@ from msgspec.structs import astuple
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls.relay_conditions import error_of
 from flowctl.state.db.bulk_sql import Row, insert_new, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import (
@@ -83,7 +84,7 @@ def call_row(database: Database, call: Call, *more: object) -> Row:
     received, started, finished = times_of(values)
     at = received or started or finished or micros(database.clock.now())
     failure = call.failure
-    error = _recorded_text(f"{failure.type}: {failure.message}")[:500] if failure else ""
+    error = _recorded_text(error_of(failure))[:500] if failure else ""
     return (*values, call.socket.partition(".")[0], at, error, *more)
 
 

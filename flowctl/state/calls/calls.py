@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
+from msgspec import structs
 from peewee import JOIN, SQL, Case, fn
 
 from flowctl.errors import InvalidInput, NotFound, StateDenied
@@ -21,6 +22,12 @@ from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.left_values import delete_values
+from flowctl.state.calls.relay_conditions import (
+    FAILS_WITH_STEP,
+    HAS_OWN_FAILURE,
+    IS_RELAY,
+    OWN_STATUS,
+)
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
@@ -44,6 +51,7 @@ _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
 _NEVER = 2**62
 """Greater than every timestamp."""
+_IS_CALL = SQL(f"NOT {IS_RELAY}")
 _CHUNK = 500
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
@@ -271,9 +279,9 @@ class Calls(Repository):
         begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
         query = CallRow.select(
             CallRow.run_id,
-            fn.COUNT(SQL("*")),
-            fn.SUM(Case(None, [(CallRow.status == CallStatus.FAILED, 1)], 0)),
-            fn.SUM(Case(None, [(CallRow.status.in_(ACTIVE), 1)], 0)),
+            _count_where(_IS_CALL),
+            _count_where(SQL(HAS_OWN_FAILURE)),
+            _count_where(CallRow.status.in_(ACTIVE)),
             fn.MIN(fn.COALESCE(*began)),
             fn.MAX(fn.COALESCE(*last)),
             _count_omitted(),
@@ -304,18 +312,22 @@ class Calls(Repository):
             fn.COUNT(SQL("*")),
             fn.COALESCE(fn.SUM(CallRow.outputs), 0),
             _count_omitted(),
+            _count_where(SQL(HAS_OWN_FAILURE)),
+            _count_where(SQL(IS_RELAY)),
         )
         rows = self.database.rows(query.where(CallRow.run_id == run_id).group_by(CallRow.status))
-        count = {status: (int(calls), int(outputs)) for status, calls, outputs, _ in rows}
+        count = {status: (int(calls), int(outputs)) for status, calls, outputs, *_ in rows}
+        omitted, failed, relays = (sum(int(row[index]) for row in rows) for index in (3, 4, 5))
         at_rest = [count.get(status, (0, 0)) for status in _AT_REST]
         calls = sum(calls for calls, _ in at_rest)
         return RunCount(
-            calls=calls,
-            outputs=sum(outputs for _, outputs in at_rest),
-            failed=count.get(CallStatus.FAILED, (0, 0))[0],
+            calls=calls - relays,
+            outputs=sum(outputs for _, outputs in at_rest) - relays,
+            failed=failed,
             running=sum(calls for calls, _ in count.values()) - calls,
             waiting=count.get(CallStatus.WAITING, (0, 0))[0],
-            omitted=sum(int(omitted) for *_, omitted in rows),
+            omitted=omitted,
+            relays=relays,
         )
 
     @reading
@@ -325,19 +337,19 @@ class Calls(Repository):
         Calls received more than a minute before it are not counted: their number is unbounded, and
         this is read every second.
         """
-        keys = (CallRow.socket, CallRow.plug, CallRow.status)
+        keys = (CallRow.socket, CallRow.plug, SQL(OWN_STATUS))
         ran = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
         first = fn.MIN(CallRow.finished_at)
         query = CallRow.select(*keys, fn.COUNT(SQL("*")), ran, first)
         lately = [CallRow.at >= since - _LEAD, CallRow.finished_at >= since]
         if until is not None:
             lately += [CallRow.at <= until, CallRow.finished_at <= until]
-        where = [CallRow.network == network, *lately]
+        where = [CallRow.network == network, *lately, _IS_CALL]
         return [
             InputRate(
                 socket=socket,
                 plug=plug,
-                status=status,
+                status=CallStatus(status),
                 calls=calls,
                 seconds=float(seconds),
                 first=first,
@@ -374,6 +386,7 @@ class Calls(Repository):
                 CallRow.network == network,
                 CallRow.at >= since,
                 CallRow.finished_at.is_null(False),
+                _IS_CALL,
                 ResultRow.content_type == JSON,
                 fn.LENGTH(ResultRow.body) <= _SHORT,
             )
@@ -386,7 +399,9 @@ class Calls(Repository):
     def results_of(self, run_id: str, sockets: Sequence[str]) -> list[tuple[Call, Result]]:
         """Return the calls of these sockets (`processor.socket`) in a run, with their results."""
         found = self._with_results(CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)))
-        return [(call, result) for call, result in found if result is not None]
+        return [
+            (call, result) for call, result in found if result is not None and not call.is_relay
+        ]
 
     @reading
     def outcomes(self, ids: Sequence[str]) -> list[tuple[Call, Result | None]]:
@@ -425,7 +440,7 @@ class Calls(Repository):
 
         Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.
         """
-        where = self._resolve(filter)
+        where = self._resolve(structs.replace(filter, all_records=True))
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
         return self._delete_all(where, sys.maxsize, with_cancellations=False)
@@ -525,7 +540,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         )
         if network and is_failed:  # by its index, SQLite would read all calls of the network
             where.append(CallRow.network.concat("") == network)
-    where += _statuses(call_filter.status) + _ran_by(call_filter)
+    where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
     if call_filter.parent:
         where.append(SQL("parent <> ''"))
     if call_filter.since:
@@ -537,6 +552,14 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     if call_filter.tags:
         return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]
+
+
+def _own_work(call_filter: CallFilter) -> list[Any]:
+    """Return the condition that leaves out relays, and among failures those that repeat one of a step."""
+    if call_filter.all_records or call_filter.call_id:
+        return []
+    is_failed = call_filter.status == (CallStatus.FAILED,)
+    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else _IS_CALL]
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:
@@ -564,4 +587,8 @@ def _mentions(text: str) -> Any:
 def _count_omitted() -> Any:
     """Return the aggregate that counts the calls with `Call.is_omitted`."""
     is_omitted = (CallRow.status == CallStatus.CANCELLED) & CallRow.error.startswith(f"{OMITTED}:")
-    return fn.SUM(Case(None, [(is_omitted, 1)], 0))
+    return _count_where(is_omitted)
+
+
+def _count_where(condition: Any) -> Any:
+    return fn.SUM(Case(None, [(condition, 1)], 0))

@@ -11,12 +11,13 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 
+from msgspec import UNSET, structs
 from peewee import SQL, fn
 
-from flowctl.model.calls.calls import Event
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import (
     COMPLETE,
-    RESULT_PLUG,
+    STEP_FAILED,
     Breakage,
     Canvas,
     Funnel,
@@ -35,7 +36,7 @@ from flowctl.model.calls.canvas import (
     read_pointer,
 )
 from flowctl.model.calls.commits import Committed, Finished
-from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.messages import RESULT_PLUG, Failure, Outgoing
 from flowctl.model.calls.plug_messages import without_large_input
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
@@ -44,6 +45,7 @@ from flowctl.planning.canvas import at, complete_child, complete_list, enter, fa
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.call_rows import write_calls
 from flowctl.state.calls.outbox import load_unsent, put
+from flowctl.state.calls.relay_conditions import error_of
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
@@ -222,9 +224,8 @@ class Canvases:
                 changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
                 # A cancelled step fails its canvas; a canvas that was cancelled as a whole is already deleted.
-                moves = fail_child(
-                    canvas.program, pointer.path, step.canvas_failure or call.failure
-                )
+                failure = _as_failure_of(canvas, call, step.canvas_failure or call.failure)
+                moves = fail_child(canvas.program, pointer.path, failure)
                 changes.follow(canvas, moves, call.id)
 
     def _lock(self, ids: Collection[CallId]) -> dict[CallId, tuple[Canvas, bool]]:
@@ -313,9 +314,8 @@ class Canvases:
         row = (canvas.id, value.content_type, hide_links_in_body(value.body))
         insert_new(self._database, "result", ("call_id", "content_type", "body"), [row])
         if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
-            close_patterns(
-                self._database, patterns_of(self._database, [canvas.id]), CallStatus.CANCELLED, now
-            )
+            status = CallStatus.FAILED if canvas.is_composition else CallStatus.CANCELLED
+            close_patterns(self._database, patterns_of(self._database, [canvas.id]), status, now)
         close_patterns(self._database, [canvas.id], CallStatus.FINISHED, now)
         changes.answers.append(answer_of(canvas, value))
         sent = CallRow.outputs + bool(canvas.exit)
@@ -336,7 +336,7 @@ class Canvases:
             self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), [row]
         )
         update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=True)
-        error = hide_links(f"{failure.type}: {failure.message}")
+        error = hide_links(error_of(failure))
         is_open = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
         if not update(
             self._database, CallRow, is_open,
@@ -348,7 +348,8 @@ class Canvases:
             id=0, at=now, kind="call", object=canvas.id, action="failed", note=error[:500],
             network=canvas.network, run_id=canvas.run_id,
         )  # fmt: skip
-        write_events(self._database, [event])
+        if not failure.is_of_step:
+            write_events(self._database, [event])
         self._expect_no_more(canvas, path)
         return True
 
@@ -377,10 +378,13 @@ class Canvases:
         whole = {near for path in paths for near in around(path)}
         whole.difference_update(near for path in left for near in around(path))
         ids = [place_id(canvas.id, path) for path in sorted(whole)]
-        is_closed = [CallRow.id.in_(ids), CallRow.status == CallStatus.CANCELLED]
+        is_closed = [
+            CallRow.id.in_(ids),
+            CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED]),
+        ]
         update(
             self._database, CallRow, is_closed,
-            status=CallStatus.WAITING, finished_at=None, duration=None,
+            status=CallStatus.WAITING, finished_at=None, duration=None, failure=None, error="",
         )  # fmt: skip
         self._expect_all(canvas, whole)
         if left:
@@ -393,6 +397,13 @@ class Canvases:
             status=CallStatus.WAITING, finished_at=None, failure=None, error="",
         )  # fmt: skip
         self._close_reports(canvas)
+
+
+def _as_failure_of(canvas: Canvas, step: Call, failure: Failure) -> Failure:
+    """Return the failure of a step for its canvas; that of a composition names the step that began it."""
+    if canvas.is_composition and step.status is CallStatus.FAILED:
+        return structs.replace(failure, step=step.failed_step or step.id)
+    return structs.replace(failure, step=UNSET)
 
 
 def _steps_after(node: Node, index: int) -> int:
@@ -423,8 +434,11 @@ def close_patterns(
 
     A task that returned a composition keeps the duration of its function, which is what occupied an executor.
     """
+    outcome: dict[str, object] = {"status": status, "finished_at": now}
+    if status is CallStatus.FAILED:
+        outcome |= {"failure": STEP_FAILED, "error": error_of(STEP_FAILED)}
     for some in chunks(ids):
         where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
         took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
         duration = fn.COALESCE(CallRow.duration, took)
-        update(database, CallRow, where, status=status, finished_at=now, duration=duration)
+        update(database, CallRow, where, duration=duration, **outcome)

@@ -8,6 +8,7 @@ from typing import Any
 from flowctl.graph.cursor import Item
 from flowctl.graph.live import Overlay
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.relays import without_relays
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.paths import Hop, hops, whole
@@ -66,7 +67,7 @@ class Path(GraphView):
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
-            found = calls.trace(control, about.name if about else "")
+            found = without_relays(calls.trace(control, about.name if about else ""))
             topology = networks.topology(control, found[0].network)
             last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})

@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from flowctl.errors import Denied, NotFound
+from flowctl.model.calls.relays import own_failures, without_relays
 from flowctl.model.calls.tags import Match, selector
-from flowctl.model.states import CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off
 from flowctl.render.basics.lines import line as text_line
@@ -99,11 +99,11 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            found = waits.with_held(control, calls.trace(control, about.name))
+            found = without_relays(waits.with_held(control, calls.trace(control, about.name)))
             table = waterfall(found, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in found if call.id == (selected or about.name)]
-            candidates += [call for call in found if call.status is CallStatus.FAILED]
+            candidates += own_failures(found)
             call, page = next(iter(candidates), found[0]), []
             with suppress(Denied, NotFound):
                 page = call_lines(queued.records(control, calls.find(control, call.id)))

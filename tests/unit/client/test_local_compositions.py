@@ -11,7 +11,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
-from flowctl.services.calls import replays
+from flowctl.services.calls import calls, replays
 from flowctl.services.calls.run_progress import RunProgress, missing_calls
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
@@ -266,8 +266,9 @@ def test_a_cancelled_task_is_not_awaited_by_its_gather(flow, shop):
 
 @pytest.mark.parametrize("socket", ["tasks.price", "tasks.checkout", "tasks.plugged"])
 def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, shop, socket):
-    shop.split.send([shop.Order(1, ["pot"]), shop.Order(2, [])])
-    removed_failures.remove(flow._control, errors(flow, socket=socket))
+    handle = shop.split.send([shop.Order(1, ["pot"]), shop.Order(2, [])])
+    (call,) = [call for call in handle.trace() if call.socket == socket and call.failure]
+    removed_failures.remove(flow._control, errors(flow, names=(call.id,)))
     flow.advance(10)
     assert has_incomplete_gather(flow)
 
@@ -275,7 +276,7 @@ def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, s
 def test_the_outcome_of_a_composition_is_not_replayed_as_an_input(flow, shop):
     handle = shop.count_down.send(1)
     flow.results(shop.count_down)
-    (outcome,) = [call for call in handle.trace() if call.plug == "(result)"]
+    (outcome,) = [call for call in calls.run(flow._control, handle.id) if call.is_relay]
     with pytest.raises(Refused, match="only passes on"):
         replays.replay(flow._control, outcome.id)
 
