@@ -26,6 +26,8 @@ _SIGNS = {
     CallStatus.WAITING: ("◌", Tone.WAITING),
 }
 _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
+_ENVELOPE = re.compile(r'(?:, ?)?"\$(?:celery|django)": ?\{.*')
+"""The last entry of the input of such a task, which is no argument."""
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
 _BEFORE = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES, _INPUT_LINES = 4_000, 200
@@ -58,12 +60,14 @@ def _preview(given: Value, width: int) -> str:
     'id=4711 item=tea to={zip=1}'
     >>> _preview(Value(b'{"id": 4711, "item": "tea", "count": 2}'), 18)
     'id=4711 tea 2'
+    >>> _preview(Value(b'{"x":1,"$celery":{"task":"shop.add"}}'), 40)
+    'x=1'
     >>> _preview(Value(bytes(MAX_LISTED_INPUT), "image/png"), 40)
     '<at least 48 KiB of image/png>'
     """
     if len(given.body) >= _LEAST_CUT and not is_text(given):
         return f"<at least {size(_LEAST_CUT)} of {printable(given.content_type)}>"
-    text = body_text(given, 4 * max(10, width))
+    text = _ENVELOPE.sub("}", body_text(given, 4 * max(10, width)))
     if not text.startswith('{"'):
         return text
     short = _FIELD.sub(lambda field: f" {field[1]}={field[2] or ''}", text)

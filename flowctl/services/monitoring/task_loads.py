@@ -13,6 +13,7 @@ from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import TaskLoad
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import Reading, group_by
@@ -46,7 +47,8 @@ class TaskMeter:
         chosen = scope(control, network)
         names = [item.name for item in control.store.flows.networks() if chosen in ("", item.name)]
         topologies = (networks.topology(control, name) for name in names)
-        return by_urgency([task for found in topologies for task in self._tasks(control, found)])
+        tasks = [task for found in topologies for task in self._tasks(control, found)]
+        return by_urgency([task for task in tasks if not _is_unused_default(task)])
 
     def _tasks(self, control: Control, topology: Topology) -> Iterator[TaskLoad]:
         now, network = control.clock.now(), topology.network.name
@@ -74,6 +76,12 @@ class TaskMeter:
                 is_older=bool(oldest and oldest.is_earlier), share=numbers.utilisation,
                 paused=socket.paused,
             )  # fmt: skip
+
+
+def _is_unused_default(task: TaskLoad) -> bool:
+    """Return whether a socket only stands ready for the tasks that an application does not declare."""
+    is_used = task.rate or task.waiting or task.failures or task.dead or task.p50 or task.paused
+    return task.name.endswith(f".{OTHER_TASKS}") and not is_used
 
 
 def _age(arrival: Arrival | None, now: datetime) -> float | None:

@@ -10,6 +10,7 @@ from flowctl.graph.cursor import Item
 from flowctl.graph.labels import amount, rate
 from flowctl.graph.live import Overlay
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
@@ -39,7 +40,8 @@ def _zoom_words(drawn: RenderedGraph) -> str:
     """Return the zoom that the user chose, or else the number of tasks of an application."""
     if drawn.request.zoom is not None:
         return _WORDS[drawn.zoom]
-    return plural(len(drawn.graph.vertices), "task") if drawn.graph.of_tasks else ""
+    tasks = [card for card in drawn.graph.vertices if not card.name.endswith(f".{OTHER_TASKS}")]
+    return plural(len(tasks), "task") if drawn.graph.of_tasks else ""
 
 
 class Graph(PanelledView):

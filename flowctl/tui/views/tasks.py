@@ -2,12 +2,46 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.presenters.task_loads import TaskTable
-from flowctl.render.basics.listing import Row, board
+from flowctl.render.basics.listing import Board, Row, board
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
+
+_LONG_NAME = 24
+"""Cells above which a name is cut on a screen of 80 columns."""
+
+
+def shared_beginning(names: Sequence[str]) -> str:
+    """Return the processor and module that all names of tasks begin with, if some are long.
+
+    >>> shared_beginning(["celery.shop-tasks-send_sms", "celery.shop-tasks-send_mail", "celery.other-tasks"])
+    'celery.shop-tasks-'
+    >>> shared_beginning(["tasks.price", "tasks.bill"])
+    ''
+    """
+    own = [name for name in names if not name.endswith(f".{OTHER_TASKS}")]
+    if len(own) < 2 or max(map(len, own)) <= _LONG_NAME:
+        return ""
+    beginnings = [own[0][: found.end()] for found in re.finditer(r"[.-]", own[0])]
+    shared = [text for text in beginnings if all(name.startswith(text) for name in own)]
+    return shared[-1] if shared else ""
+
+
+def _with_short_names(whole: Board) -> Board:
+    """Return the table without the shared beginning of the names, so that their ends stay readable."""
+    beginning = shared_beginning([row.name for row in whole.rows])
+    rows = [
+        replace(row, cells=(row.cells[0].removeprefix(beginning), *row.cells[1:]))
+        for row in whole.rows
+    ]
+    return replace(whole, rows=tuple(rows))
 
 
 class Tasks(ListView):
@@ -22,7 +56,7 @@ class Tasks(ListView):
     def reader(self) -> Read:
         """Read the tasks with their figures."""
         table = TaskTable(self.selection().network)
-        return lambda control: board(table.read(control))
+        return lambda control: _with_short_names(board(table.read(control)))
 
     def row_target(self, row: Row) -> Target:
         """Return the socket of a task."""
