@@ -11,8 +11,9 @@ import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
 from agentd.host.lasting_folders import networks_with_files
+from agentd.host.written_copies import NOT_SEARCHED, Search
 from flowctl.clock import SystemClock
-from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources, WrittenCopy
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.process import systemd
 from flowctl.services.hosts.host_limits import memory_limit
@@ -31,7 +32,7 @@ def usable_memory() -> int:
 def measure_host(
     folder: Path,
     offer: Offer = NO_OFFER,
-    copies: tuple[WrittenCopy, ...] = (),
+    copies: Search = NOT_SEARCHED,
     users: Sequence[str] = (),
 ) -> Resources:
     """Return the resource usage of this host since the last call.
@@ -53,7 +54,8 @@ def measure_host(
         level=AGENT_LEVEL,
         forbidden_engine=forbidden_engine(),
         offer=offer,
-        written_copies=copies,
+        written_copies=copies.written,
+        networks_with_unchanged_copies=copies.unchanged_networks,
         networks_with_files=networks_with_files(folder, users),
         is_service=systemd.is_service(),
     )

@@ -48,6 +48,19 @@ class _Manifest(msgspec.Struct):
     files: dict[str, _Original]
     network: str = ""
     """The network that used the checkout last."""
+    is_known: bool = True
+    """False for a repository that an earlier release has checked out: its original files are unknown."""
+
+
+class Search(NamedTuple):
+    """What a search of all checkouts has found."""
+
+    written: tuple[WrittenCopy, ...] = ()
+    unchanged_networks: tuple[str, ...] = ()
+    """The networks of which each checkout is known to have only its original files."""
+
+
+NOT_SEARCHED = Search()
 
 
 def checkout_names(cache: Path) -> set[str]:
@@ -74,7 +87,8 @@ def record_use(
             manifest = _Manifest(
                 {path: file for path, file in found.items() if known.get(path) == file.digest}
             )
-        if manifest and manifest.network != network:
+        manifest = manifest or _Manifest({}, is_known=False)
+        if manifest.network != network:
             manifest.network = network
             _write(cache, name, manifest)
 
@@ -83,7 +97,7 @@ def record_build_output(cache: Path, name: str, since: float) -> None:
     """Count as original what an installer has left in a checkout since this time."""
     with _writing:
         manifest, folder = _read(cache, name), cache / "checkouts" / name
-        if manifest is None:
+        if manifest is None or not manifest.is_known:
             return
         built = {
             path: _original(folder / path, status)
@@ -98,7 +112,7 @@ def record_build_output(cache: Path, name: str, since: float) -> None:
 def may_hold_data(cache: Path, name: str) -> bool:
     """Return whether a checkout has to be kept; without a manifest, only code counts as original."""
     manifest, folder = _read(cache, name), cache / "checkouts" / name
-    if manifest is not None:
+    if manifest is not None and manifest.is_known:
         return any(_written(folder, manifest))
     if is_kept := any(not path.endswith(".py") for path, _ in _files(folder)):
         _log.info("%s is from an earlier release; delete it if tasks wrote nothing into it", folder)
@@ -115,19 +129,30 @@ def forget_removed(cache: Path) -> None:
 
 def find(cache: Path, network: str = "") -> tuple[WrittenCopy, ...]:
     """Return the checkouts of a network, or of all, into which tasks have written; the latest first."""
+    return search(cache, network).written
+
+
+def search(cache: Path, network: str = "") -> Search:
+    """Compare the checkouts of a network, or of all, with their manifests."""
     found: list[tuple[float, WrittenCopy]] = []
-    for name in checkout_names(cache):
-        manifest, folder = _read(cache, name), cache / "checkouts" / name
-        if manifest is None or network not in ("", manifest.network):
-            continue
-        if files := dict(_written(folder, manifest)):
+    manifests = {
+        name: manifest
+        for name in checkout_names(cache)
+        if (manifest := _read(cache, name)) and network in ("", manifest.network)
+    }
+    for name, manifest in manifests.items():
+        folder = cache / "checkouts" / name
+        if manifest.is_known and (files := dict(_written(folder, manifest))):
             names = tuple(printable(_readable(path)) for path in sorted(files)[:_MOST_NAMES])
             copy = WrittenCopy(
                 network=manifest.network, folder=str(folder), count=len(files), files=names
             )
             found.append((max(status.st_mtime for status in files.values()), copy))
     found.sort(key=lambda item: item[0], reverse=True)
-    return tuple(copy for _, copy in found[:_MOST_COPIES])
+    unchanged = {manifest.network for manifest in manifests.values()}
+    unchanged -= {manifest.network for manifest in manifests.values() if not manifest.is_known}
+    unchanged -= {copy.network for _, copy in found}
+    return Search(tuple(copy for _, copy in found[:_MOST_COPIES]), tuple(sorted(unchanged)))
 
 
 class WrittenCopies:
@@ -136,10 +161,10 @@ class WrittenCopies:
     def __init__(self, cache: Path, clock: Clock) -> None:
         self._cache = cache
         self._clock = clock
-        self._found: tuple[WrittenCopy, ...] = ()
+        self._found = NOT_SEARCHED
         self._due = 0.0
 
-    def current(self) -> tuple[WrittenCopy, ...]:
+    def current(self) -> Search:
         """Return it without waiting; a thread searches again if that is due."""
         if self._clock.monotonic() >= self._due and (self._cache / "manifests").exists():
             self._due = float("inf")
@@ -149,7 +174,7 @@ class WrittenCopies:
     def _search(self) -> None:
         started = self._clock.monotonic()
         try:
-            self._found = find(self._cache)
+            self._found = search(self._cache)
         finally:
             now = self._clock.monotonic()
             self._due = now + max(INTERVAL, _PAUSE_FACTOR * (now - started))

@@ -61,6 +61,8 @@ class Resources(Struct, frozen=True, kw_only=True):
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
     extensions: tuple[HostExtension, ...] = ()
     written_copies: tuple[WrittenCopy, ...] = ()
+    networks_with_unchanged_copies: tuple[str, ...] = ()
+    """The networks whose checkouts on this host were searched, and have only their original files."""
     networks_with_files: tuple[str, ...] = ()
     """The networks whose lasting folder on this host is not empty."""
     is_service: bool = False

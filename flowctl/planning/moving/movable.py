@@ -28,7 +28,14 @@ def movable_on(layout: Layout, agent: Agent) -> list[Deployment]:
         and not layout.waits_for_upgrade(deployment)
         and layout.fleet.strategies.get(deployment.network, "balanced").lower() == "balanced"
         and not _belongs_to_host(layout.processor(deployment).spec)
+        and not _may_have_written(layout, deployment, agent)
     ]
+
+
+def _may_have_written(layout: Layout, deployment: Deployment, agent: Agent) -> bool:
+    """Return whether a deployment has a checkout that its agent has not yet found unchanged, as after a restart."""
+    is_unchanged = deployment.network in agent.resources.networks_with_unchanged_copies
+    return layout.processor(deployment).spec.source.has_checkout and not is_unchanged
 
 
 def _belongs_to_host(spec: ProcessorSpec) -> bool:

@@ -243,7 +243,7 @@ def start_release(
 
 
 def check_scheduler(shell: Shell, folder: str) -> None:
-    """Check that the scheduler of a host runs; one that waits for its turn is not in the database.
+    """Check that the scheduler of a host runs.
 
     Raises:
         Refused: it has ended.

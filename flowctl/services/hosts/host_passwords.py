@@ -218,7 +218,7 @@ class PasswordChange:
         }
 
     def _daemons(self) -> Iterator[tuple[str, str]]:
-        """Yield the daemons that may use the logins, with their hosts; waiting schedulers are unknown."""
+        """Yield the daemons that may use the logins, with their hosts, apart from standby schedulers."""
         store = self._control.store
         account = self._account or store.accounts.current_name
         bound = store.accounts.hosts()

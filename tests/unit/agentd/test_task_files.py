@@ -171,3 +171,15 @@ def test_watched_files_and_installed_packages_count_as_code(tmp_path: Path) -> N
     assert present
     changed = {os.path.relpath(path, tmp_path) for path in present.changed_paths(loaded)}
     assert changed == after.keys() - {"app/data.csv"}
+
+
+def test_only_a_checkout_with_known_originals_counts_as_unchanged(tmp_path: Path) -> None:
+    for network in ("clean", "written", "earlier"):
+        write(tmp_path / "checkouts" / network, {"tasks.py": ""})
+        if network != "earlier":
+            written_copies.record_new(tmp_path, network)
+        written_copies.record_use(tmp_path, network, network, None)
+    (tmp_path / "checkouts" / "written" / "counter").touch()
+    found = written_copies.search(tmp_path)
+    assert found.unchanged_networks == ("clean",)
+    assert [copy.network for copy in found.written] == ["written"]

@@ -104,6 +104,17 @@ def test_a_network_stays_with_its_files(resources):
     assert world.steps == []
 
 
+def test_a_checkout_moves_only_after_its_agent_has_found_it_unchanged():
+    world = crowded()
+    change_specs(world, source=Source(kind=SourceKind.GIT, url="file:///shop", module="shop"))
+    world.run(30)
+    assert world.steps == []
+    searched = Resources(networks_with_unchanged_copies=("shop",))
+    world.change_agent("h1", resources=searched)
+    world.run(30)
+    assert world.steps != []
+
+
 @pytest.mark.parametrize("strategy", ["EFFICIENT", "CHEAPEST"])
 def test_other_strategies_keep_their_choice(strategy):
     world = crowded(strategy=strategy)
