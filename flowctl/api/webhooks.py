@@ -20,6 +20,7 @@ from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies, webhooks
+from flowctl.services.records import keys
 
 _log = logging.getLogger(__name__)
 _TIMEOUT = 8.0
@@ -72,10 +73,11 @@ class WebhookHandler:
             return PlainTextResponse(found.text, headers=found.headers)
         inputs.refuse_violations(socket, [found.payload])
         found.check(control, socket)
+        ids = keys.latest_ids(control, socket.network, found.options.key, found.ids)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
-            calls.send(control, socket, [found.payload], found.options, ids=found.ids)
+            calls.send(control, socket, [found.payload], found.options, ids=ids)
         # Slack requires this status, and would show a body to its user.
-        return Response(headers={"Flowctl-Call": found.ids[0]})
+        return Response(headers={"Flowctl-Call": ids[0]})
 
     async def _report(self, socket: Socket | None, reason: str) -> None:
         control, key = self._session.control, (socket.id if socket else "", reason)

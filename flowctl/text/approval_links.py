@@ -37,6 +37,11 @@ def hide_links_in_body(body: bytes) -> bytes:
     return hide_links(body.decode("latin-1")).encode("latin-1")
 
 
+def has_hidden_link(body: bytes) -> bool:
+    """Return whether the secret part of a link was removed from a body."""
+    return _HIDDEN.encode() in body
+
+
 def hide_links_in_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield a body in parts, without the secret parts of links, also of those that span two parts.
 

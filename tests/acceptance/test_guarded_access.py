@@ -17,12 +17,15 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.canvas import Canvas, Step
 from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.messages import Outgoing
 from flowctl.portable.formats.references import ids_in
 from flowctl.render.basics.kinds import KINDS, plural_of
 from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.drivers import Mode
+from flowctl.state.db.fields import encode
 from tests import stores
 from tests.api import Api
 from tests.cluster import Cluster, until
@@ -305,12 +308,18 @@ def test_a_viewer_finds_no_link_in_any_command_or_table(vault: Vault, tmp_path: 
         database = vault.stage.control.store._database
         outgoing = [(unsent.id, Outgoing(queue="vault.idle.echo", message=unsent))]
         database.run(lambda: put(database, outgoing), Mode.WRITE)
+        step = Step(socket="idle.echo", args=unsent.body.decode())
+        canvas = Canvas(id="e" * 32, run_id="e" * 32, network="vault", program=step)
+        row = (canvas.id, False, encode(canvas))
+        columns = ("id", "failed", "canvas")
+        database.run(lambda: insert_new(database, "canvas", columns, [row]), Mode.WRITE)
         tables = readable_columns(load(viewer.environment).state)
         planted = places_with(readable_columns(cluster.settings.state), vault.link)
         assert {place.partition(":")[0] for place in planted} >= {
             "held_call.message",
             "slot.message",
             "timer.message",
+            "canvas.canvas",
             "canvas_slot.body",
         }
         assert places_with(tables, vault.link, SECRET) == []

@@ -46,6 +46,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.plug_messages import with_whole_input
 from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import NO_COLLECTORS
 from flowctl.model.networks.flow import Argument, PlugKind
 from flowctl.model.networks.naming import socket_queue
@@ -198,6 +199,7 @@ def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
     given = Value(msgspec.json.encode(failure.input))
     finished = reject(route, message, structs.replace(failure, step=UNSET), at, given=given)
     finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+    finished.failed_canvas = CallId(message.parent)
     if message.plug == RESULT_PLUG:
         # Without a failed step, the failure is that of the task.
         _mark_as_relay(finished, failure.step if isinstance(failure.step, str) else message.parent)

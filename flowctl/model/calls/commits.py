@@ -45,6 +45,8 @@ class Finished(Struct, kw_only=True):
     """The failure of a step with its whole input, for the error plugs of its canvas."""
     launch: Launch | None = None
     """The canvas that starts with this call."""
+    failed_canvas: CallId | None = None
+    """The canvas whose failure the call reports; the commit supersedes the call if that canvas has continued."""
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
     place: Place | None = None

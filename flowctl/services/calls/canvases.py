@@ -51,6 +51,7 @@ from flowctl.services.calls.calls import cancelled_key, sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
+from flowctl.services.records import keys
 
 MOST_NODES = 100_000
 """The maximum number of nodes of a tree; a segment makes many calls with one node."""
@@ -129,6 +130,7 @@ def prepare(
     reply_to = control.broker.reply_address(home) if expects_reply else ""
     scope = control.store.renaming.history().network_scope(home) if options.key else home
     ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
+    ids = keys.latest_ids(control, home, options.key, ids)
     name, attributes = name_of(program), run_attributes(options)
     canvases = [
         Canvas(

@@ -48,6 +48,7 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_descent, call_pages, tags
+from flowctl.text.approval_links import has_hidden_link
 from flowctl.text.formatting import plural
 
 _FAR = 10_000
@@ -55,6 +56,10 @@ _FAR = 10_000
 _MOST_RUNS = 100_000
 LETTER_TIMEOUT = 15.0
 """Seconds to wait for a dead letter; if its worker has died, the scheduler publishes it after five."""
+_HIDDEN_LINK = (
+    "warning: records lack the links of approvals, so a repeated call got one that does not work; "
+    "decide with `flowctl approve`, or in the cockpit"
+)
 _UNSENT = "try again when a scheduler runs: see flowctl status"
 
 
@@ -67,14 +72,17 @@ class Repeat(Struct, frozen=True, kw_only=True):
     run_id: RunId
     ends_before: tuple[str, ...] = ()
     """For a replay, the sockets of the gathers and joins around the call, which do not run again."""
+    has_hidden_link: bool = False
+    """Whether its input, from the record, lacks the secret part of the link of an approval."""
 
     @property
     def notes(self) -> list[str]:
         """What the user may not expect."""
-        return [
+        notes = [
             f"{socket} does not run again: replay the call that its values descend from"
             for socket in self.ends_before
         ]
+        return [*notes, _HIDDEN_LINK] if self.has_hidden_link else notes
 
 
 class Choice(Struct, frozen=True, kw_only=True):
@@ -232,7 +240,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     ends = tuple(collector.socket for collector in around)
-    return Repeat(old=old, id=call_id, run_id=message.run_id, ends_before=ends)
+    return structs.replace(repeat_of(old, message), ends_before=ends)
 
 
 def retry(
@@ -329,7 +337,13 @@ def _send_from_records(
         _send(control, socket, as_late(message, around))
         if message.id != call.id:
             note(control, "sent again", [(call, AS_NEW_CALL + message.id)])
-        yield Repeat(old=call, id=message.id, run_id=call.run_id)
+        yield repeat_of(call, message)
+
+
+def repeat_of(old: Call, message: Message) -> Repeat:
+    """Return the repeat of a call by a message with its recorded input."""
+    is_hidden = has_hidden_link(message.body)
+    return Repeat(old=old, id=message.id, run_id=message.run_id, has_hidden_link=is_hidden)
 
 
 def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer) -> Message:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from flowctl.clock import within
@@ -14,6 +14,15 @@ from flowctl.services.control import Control
 
 TIMEOUT = 2.0
 """Seconds that a send with a key waits for the database."""
+
+
+def latest_ids(control: Control, network: str, key: str, ids: Sequence[CallId]) -> list[CallId]:
+    """Return the IDs that a key gives to calls now, from its first ones; `errors rm` may have freed the key."""
+    present = {id_: id_ for id_ in ids}
+    if key:
+        with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
+            present = control.store.traffic.keys.present(network, ids)
+    return [present[id_] for id_ in ids]
 
 
 def ids_of_send(

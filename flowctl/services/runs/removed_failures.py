@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from flowctl.errors import Refused
@@ -53,6 +53,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
+    _release_keys(control, [call for call in calls if call.id in kept])
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -124,6 +125,16 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
     ids = {call.id for call, _ in reports}
     control.store.traffic.retries.give_up(sorted(ids))
     return ids
+
+
+def _release_keys(control: Control, calls: Sequence[Call]) -> None:
+    """Free the keys of calls that stay on record, as their deletion would; not if a retry has done their work."""
+    by_network = defaultdict[str, list[Call]](list)
+    places = renamed_queues.present_sockets(control, calls)
+    for call in replays.not_replayed(control, calls):
+        by_network[places[call.id][0]].append(call)
+    for network, some in by_network.items():
+        control.store.traffic.keys.release(network, some)
 
 
 def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:

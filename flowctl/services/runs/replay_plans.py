@@ -300,7 +300,7 @@ def _send(
     _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
     replays.note(control, "replayed", [(call, AS_NEW_CALL + new) for call, new in sent])
-    return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]
+    return [replays.repeat_of(call, messages[call.id]) for call, _ in sent]
 
 
 def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Message]) -> None:

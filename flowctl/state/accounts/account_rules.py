@@ -154,7 +154,7 @@ RULES: dict[str, Rule] = {
     "socket_identity": Rule(
         in_networks("network"), {"develop": "INSERT, UPDATE (network)"}, reads="develop"
     ),
-    "reused_key": Rule(in_networks("network"), dict.fromkeys(("send", "agent"), _ALL)),
+    "reused_key": Rule(in_networks("network"), dict.fromkeys(("send", "operate", "agent"), _ALL)),
     "plug": Rule(
         in_networks("network"),
         {"develop": _ALL},

@@ -122,6 +122,20 @@ class Canvases:
         for id_, (canvas, _) in self._lock(paths).items():
             self._clear_failures(canvas, paths[id_])
 
+    def supersede_outdated(self, reports: Sequence[Finished]) -> None:
+        """Let reports of failures send nothing if their canvases have continued while the reports were queued."""
+        ids = sorted({report.failed_canvas for report in reports if report.failed_canvas})
+        self._lock(ids)
+        goes_on = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
+        rows = select(self._database, [CallRow.id], CallRow.id.in_(ids), goes_on)
+        continued = {id_ for (id_,) in rows}
+        for report in (report for report in reports if report.failed_canvas in continued):
+            status = CallStatus.SUPERSEDED
+            report.call = structs.replace(report.call, status=status, failure=None, outputs=0)
+            report.outgoing = ()
+            report.events = ()
+            report.pointer = ""
+
     def breakages(self, canvases: Sequence[str], causes: Sequence[str]) -> list[Breakage]:
         """Return where these canvases have failed, and where these calls have failed a canvas."""
         fields = (CanvasFailureRow.canvas, CanvasFailureRow.path, CanvasFailureRow.call_id)

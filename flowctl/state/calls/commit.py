@@ -129,6 +129,7 @@ def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -
             outcome.sent
             or outcome.place
             or outcome.entries
+            or outcome.failed_canvas
             or not outcome.record
             or (outcome.pointer and len(batch) > 1)
         ):
@@ -146,6 +147,8 @@ def write_commit(
     """Write a commit in the present transaction; see `Recorder.commit`."""
     if sent:
         forget(database, sent)
+    if reports := [outcome for outcome in batch if outcome.failed_canvas]:
+        Canvases(database, cache).supersede_outdated(reports)
     if not any(outcome.pointer or outcome.launch for outcome in batch):
         new, won = _write_outcomes(database, batch)
         committed = Committed(won)

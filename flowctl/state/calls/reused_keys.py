@@ -1,4 +1,4 @@
-"""Keys that are used again because their call was cancelled before it started.
+"""Keys that are used again because their call was cancelled before it started, or its failure was removed.
 
 The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the next call
 with the key gets an ID that is derived from the cancelled one, and a row leads from the first ID to it.
@@ -8,15 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
+from uuid import UUID
 
 from peewee import SQL, fn
 
-from flowctl.model.ids import CallId, alone, derived_id, in_network
+from flowctl.model.calls.calls import Call
+from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id
 from flowctl.model.states import CallStatus
-from flowctl.state.db.bulk_sql import insert_rows, look_up
+from flowctl.portable.tasks.derived_ids import is_keyed_id
+from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import delete
+from flowctl.state.db.rows import delete, select
 from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow
 
 _KEPT = timedelta(days=90)
@@ -68,6 +71,26 @@ class ReusedKeys(Repository):
                 found[id_] = 0 if id_ in ended else min(cancellations)
         return found
 
+    def release(self, network: str, calls: Sequence[Call]) -> None:
+        """Let the next send with the key of one of these calls run, although the call stays on record."""
+        keyed = {call.id for call in calls if _may_have_key(call)}
+        later = self._first_ids(network, [call.id for call in calls])
+        present = self.present(network, sorted(keyed - {*later.values()}))
+        # A key that leads to another call has been used again.
+        latest = {first: last for first, last in present.items() if first == last} | later
+        if latest:
+            self.renew(network, latest, 0.0)
+
+    @reading
+    def _first_ids(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:
+        """Return those of these calls that have used a key again, by the first ID of that key."""
+        row = ReusedKeyRow
+        found: dict[CallId, CallId] = {}
+        for some in chunks(ids):
+            where = row.network == network, row.call_id.in_(some)
+            found.update(select(self.database, [row.first_id, row.call_id], *where))
+        return found
+
     @idempotent_writing
     def renew(
         self, network: str, cancelled: Mapping[CallId, CallId], delay: float
@@ -83,3 +106,9 @@ class ReusedKeys(Repository):
         is_old = ReusedKeyRow.network == network, ReusedKeyRow.at < now - _KEPT
         delete(self.database, ReusedKeyRow, *is_old, ~has_record)
         return ids
+
+
+def _may_have_key(call: Call) -> bool:
+    if call.plug or call.replays or not is_id(call.id):
+        return False
+    return is_keyed_id(call.id, call.parent) if call.parent else UUID(call.id).version == 5

@@ -25,37 +25,46 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
         AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') = ANY (flowctl_networks()), TRUE)
 $$;
 
-CREATE OR REPLACE FUNCTION flowctl_visible_canvas(canvas_id text) RETURNS text
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT CASE WHEN flowctl_hides_payloads()
-        THEN regexp_replace(canvas, '"(args|named)":"([^"\\]|\\.)*"', '"\1":""', 'g') ELSE canvas END
-    FROM canvas WHERE id = canvas_id COLLATE "C"
-        AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' = ANY (flowctl_networks()))
-$$;
-
 -- Whether rights suffice to read whole messages: whoever can send or move them needs no link to pass an approval.
 CREATE OR REPLACE FUNCTION flowctl_reads_messages(rights text[]) RETURNS boolean
 LANGUAGE sql IMMUTABLE AS $$
     SELECT rights && '{send,operate,develop,administer,agent,scheduler}'
 $$;
 
+-- Returns a text without the links of approvals, unless the account may read whole messages.
+CREATE OR REPLACE FUNCTION flowctl_visible_text(whole text) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
+BEGIN
+    IF (SELECT flowctl_reads_messages(flowctl_rights_of(account)) FROM account WHERE name = session_user::text) THEN
+        RETURN whole;
+    END IF;
+    RETURN regexp_replace(whole, '(?:(?<![0-9a-f])|(?<=%2f))(fca_)[0-9a-f]{48,64}', '\1***', 'g');
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_visible_canvas(canvas_id text) RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT CASE WHEN flowctl_hides_payloads()
+        THEN regexp_replace(canvas, '"(args|named)":"([^"\\]|\\.)*"', '"\1":""', 'g')
+        ELSE flowctl_visible_text(canvas) END
+    FROM canvas WHERE id = canvas_id COLLATE "C"
+        AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' = ANY (flowctl_networks()))
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_visible_message(source text, socket text, message text) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
 DECLARE
-    link text := '(?:(?<![0-9a-f])|(?<=%2f))(fca_)[0-9a-f]{48,64}';
     body text := substring(message FROM '"body":"([A-Za-z0-9+/=]+)"');
-    hidden text := regexp_replace(encode(decode(body, 'base64'), 'escape'), link, '\1***', 'g');
+    visible text := flowctl_visible_text(encode(decode(body, 'base64'), 'escape'));
 BEGIN
     IF flowctl_hides_payloads() THEN
         RAISE insufficient_privilege USING MESSAGE = 'permission denied for table ' || source;
     ELSIF split_part(socket, '.', 1) <> ALL (flowctl_networks()) THEN
         RETURN NULL;
-    ELSIF (SELECT flowctl_reads_messages(flowctl_rights_of(account)) FROM account WHERE name = session_user::text) THEN
-        RETURN message;
     END IF;
-    hidden := translate(encode(decode(hidden, 'escape'), 'base64'), E'\n', '');
-    message := COALESCE(replace(message, '"body":"' || body, '"body":"' || hidden), message);
-    RETURN regexp_replace(message, link, '\1***', 'g');
+    visible := translate(encode(decode(visible, 'escape'), 'base64'), E'\n', '');
+    message := COALESCE(replace(message, '"body":"' || body, '"body":"' || visible), message);
+    RETURN flowctl_visible_text(message);
 END
 $$;
 
@@ -69,7 +78,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT flowctl_visible_message('slot', socket, message) FROM slot WHERE seq = number
 $$;
 
-REVOKE EXECUTE ON FUNCTION @visible, flowctl_visible_message FROM PUBLIC;
+REVOKE EXECUTE ON FUNCTION @visible, flowctl_visible_message, flowctl_visible_text FROM PUBLIC;
 """
 
 
@@ -94,13 +103,15 @@ MESSAGES = {
     "firing": "message",
     "outbox": "outgoing",
     "call_owner": "message",
+    "canvas": "canvas",
     "canvas_slot": "body",
     "canvas_failure": "failure",
 }
 """The column of each table that has the input of a future call, and therefore whole links of approvals."""
 
 REMOVED = (
-    f"DROP FUNCTION IF EXISTS {VISIBLE_FUNCTIONS}, flowctl_visible_message, flowctl_reads_messages;"
+    f"DROP FUNCTION IF EXISTS {VISIBLE_FUNCTIONS},"
+    " flowctl_visible_message, flowctl_visible_text, flowctl_reads_messages;"
 )
 
 

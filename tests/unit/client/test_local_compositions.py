@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import pytest
 
+from agentd.worker.call import canvas_steps
 from flowctl import Approved, CallFailed, LocalFlow, TimedOut, parallel, pipeline
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
@@ -127,6 +128,26 @@ def test_an_error_plug_receives_the_failure_of_a_composition(flow, shop):
     shop.checkout.send(shop.Order(1, ["pot"]))
     flow.failures()
     assert flow.results(shop.report) == ["KeyError"]
+
+
+def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
+    shop, tmp_path, monkeypatch
+):
+    read_report = canvas_steps._fail_canvas
+
+    def read_after_a_retry(*arguments):
+        (tmp_path / "ledger.repaired").touch()
+        failed = replays.failures(flow._control, replays.Choice(socket="tasks.price"))
+        replays.retry(flow._control, failed)
+        return read_report(*arguments)
+
+    monkeypatch.setattr(canvas_steps, "_fail_canvas", read_after_a_retry)
+    shop.app.plug(shop.checkout, shop.report, on="error")
+    with LocalFlow() as flow:
+        handle = shop.checkout.send(shop.Order(1, ["pot", "tea"]))
+        assert handle.result() == "1: 5.5"
+        assert (flow.results(shop.report), flow.failures()) == ([], [])
+        assert is_done(flow, handle)
 
 
 def test_a_cancelled_task_cancels_its_composition(flow, shop):

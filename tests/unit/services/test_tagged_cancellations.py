@@ -221,3 +221,18 @@ def test_failures_of_other_orders_are_not_removed_by_a_tag(me: Control) -> None:
     removed_failures.refuse_other_work(me, ("order=11",), failed[:1])
     with pytest.raises(Refused, match=r"also end the failures of order=12$"):
         removed_failures.refuse_other_work(me, ("order=11",), failed)
+
+
+def test_the_key_of_a_removed_failure_can_be_used_again_and_again(me: Control) -> None:
+    for _ in range(3):
+        run, (call,) = nightly(me, reminder(0, "r-11"))
+        assert nightly(me, reminder(0, "r-11"))[1] == []
+        removed_failures.remove(me, [fail(me, run, call)])
+
+
+def test_a_retry_with_a_hidden_link_is_warned_of(me: Control) -> None:
+    run, ids = nightly(me, reminder(0), reminder(0))
+    (plain,) = replays.retry(me, [fail(me, run, ids[0])], Payload(b'"/approve"'))
+    (hidden,) = replays.retry(me, [fail(me, run, ids[1])], Payload(b'"/approve/fca_***"'))
+    assert plain.notes == []
+    assert "got one that does not work" in hidden.notes[0]
