@@ -116,6 +116,21 @@ def test_the_servers_offer_only_tls_and_log_no_password(site: Site, first_secret
 
 
 @pytest.mark.usefixtures("first_secrets")
+def test_postgres_returns_after_a_kill_and_an_installation_starts_it(
+    site: Site, admin: Administrator, first_secrets: str
+) -> None:
+    def is_ready() -> bool:
+        return site.run("h1", "pg_isready").returncode == 0
+
+    before = site.sh("h1", _SERVER_PIDS)
+    site.sh("h1", "systemctl kill --kill-whom=main -s KILL 'postgresql@*'")
+    until(lambda: site.sh("h1", _SERVER_PIDS) != before and is_ready(), "Postgres returns")
+    site.sh("h1", "systemctl stop 'postgresql@*'")
+    assert not is_ready()
+    admin.run("host", "install", "@all", "--servers", ALIAS)
+    assert is_ready()
+
+
 def test_a_renewal_keeps_the_connections(site: Site, admin: Administrator) -> None:
     site.sh("h1", _SHORTEN)
     assert certificate_grades(admin) == ["warn", "warn"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -162,6 +163,18 @@ def test_hung_command_is_abandoned(tmp_path: Path) -> None:
             shell.run(["sh", "-c", f"echo $$ > {file}; exec sleep 600"], timeout=1)
         assert shell.run(["echo", "next"]) == "next\n"
     until(lambda: file.exists() and file.read_text().endswith("\n"), "the command began")
+    psutil.Process(int(file.read_text())).terminate()  # the host still runs it
+
+
+def test_ctrl_c_ends_a_command_at_once(tmp_path: Path) -> None:
+    file = tmp_path / "pid"
+
+    def interrupt(_line: str) -> None:
+        os.kill(os.getpid(), signal.SIGINT)
+
+    script = f"echo $$ > {file}; echo started >&2; exec sleep 6000"
+    with reach("direct", report=interrupt) as shell, pytest.raises(KeyboardInterrupt):
+        shell.run(["sh", "-c", script], timeout=6000)
     psutil.Process(int(file.read_text())).terminate()  # the host still runs it
 
 

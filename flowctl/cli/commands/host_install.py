@@ -19,10 +19,10 @@ from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.settings import load
-from flowctl.errors import FlowError, InvalidInput
+from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import RequestedOptions, check_labels
-from flowctl.services.hosts import addresses
+from flowctl.services.hosts import addresses, host_groups
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.installation import Installation
 from flowctl.services.servers.new_cluster import NewCluster, create_tables
@@ -109,13 +109,17 @@ def _find_targets(
     session: Session, words: list[str], how: dict[str, str], *, has_cluster: bool
 ) -> list[HostAddress]:
     """Return the hosts; unless `has_cluster`, the current context need not work."""
-    if has_cluster or any(word.startswith("@") for word in words):
+    if has_cluster:
         with session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, words, how)
-    if session.settings.shared:
-        with suppress(FlowError), session.control(allow_newer=True) as control:
+    has_group = any(word.startswith("@") for word in words)
+    if session.settings.shared or has_group:
+        ignored = Unavailable if has_group else FlowError
+        with suppress(ignored), session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, words, how)
-    return host_commands.with_options(addresses.resolve_among(words, ()), how)
+    known = addresses.personal_addresses(session.settings) if has_group else []
+    words = host_groups.members_without_cluster(words, known)
+    return host_commands.with_options(addresses.resolve_among(words, known), how)
 
 
 def _among(word: str, targets: list[HostAddress]) -> str:

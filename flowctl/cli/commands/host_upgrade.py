@@ -49,6 +49,9 @@ def upgrade(
         with host_commands.start_progress(session, targets) as progress:
             found = Upgrade(control, wheels, progress.report).run(targets, progress.end)
         found = host_records.with_schedulers(control, found)
+        for name in () if hosts else host_records.unlisted_agents(control):
+            warning = f"agent {name} is not on the list of hosts, and was not upgraded"
+            print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
     host_commands.show_outcomes(session, found)
 
 

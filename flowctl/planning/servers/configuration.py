@@ -27,6 +27,12 @@ BEFORE_PACKAGES = {
     "/etc/postgresql-common/createcluster.d/flowctl.conf": f"""{_HEADING}\
 create_main_cluster = false
 """,
+    "/etc/systemd/system/postgresql@.service.d/flowctl.conf": f"""{_HEADING}\
+[Service]
+# After a kill or a crash, but not after `pg_ctlcluster stop`.
+Restart=on-abnormal
+RestartSec=2
+""",
     "/etc/systemd/system/epmd.socket.d/flowctl.conf": f"""{_HEADING}\
 [Socket]
 ListenStream=

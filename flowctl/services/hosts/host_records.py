@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import timedelta
 
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Scheduler
@@ -13,6 +14,9 @@ from flowctl.services.control import Control
 from flowctl.services.hosts import addresses
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome
+
+_RECENT = timedelta(minutes=1)
+"""The age up to which a heartbeat shows that an agent runs."""
 
 
 def with_schedulers(control: Control, outcomes: Sequence[HostOutcome]) -> list[HostOutcome]:
@@ -48,3 +52,11 @@ def _with_failure(host: Host, outcome: HostOutcome) -> HostOutcome:
         return outcome
     error = outcome.error or Refused(f"the installation is incomplete: {host.failure}")
     return replace(outcome, done="incomplete", message=host.failure, error=error)
+
+
+def unlisted_agents(control: Control) -> list[str]:
+    """Return the running agents that belong to no listed host, such as a forgotten one that has returned."""
+    listed = {host.agent_name for host in addresses.known_addresses(control)}
+    since = control.clock.now() - _RECENT
+    agents = control.store.hosts.agents().values()
+    return sorted({agent.name for agent in agents if agent.heartbeat_at > since} - listed)

@@ -16,8 +16,9 @@ import subprocess
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from tempfile import TemporaryDirectory
-from typing import IO, Any
+from typing import IO, Any, NoReturn
 
 from flowctl.errors import (
     Denied,
@@ -109,12 +110,16 @@ class _SshProcess:
     def recv_exit_status(self) -> int:
         return self._process.wait()
 
+    def give_up(self) -> None:
+        """End the process, and let the threads that read its output return."""
+        self._process.kill()
+        self._process.wait()
+        self._is_killed = True
+
     def close(self) -> None:
         """Close the streams of an ended process; fabric calls this after a timeout, too."""
-        if self._process.poll() is None:
-            self._process.kill()
-            self._process.wait()
-            self._is_killed = True
+        if self._is_killed or self._process.poll() is None:
+            self.give_up()
             return
         for stream in (self._process.stdout, self._process.stderr):
             stream.close()  # type: ignore[union-attr]
@@ -168,6 +173,7 @@ class Shell:
 
         stderr_lines, runner = _Lines(self.report), Remote(self._connection)
         runner.input_sleep = _POLL
+        runner.send_interrupt = partial(_give_up, runner)
         try:
             done = runner.run(
                 self._command(words), hide="stdout", err_stream=stderr_lines, in_stream=False,
@@ -228,6 +234,12 @@ class Shell:
         if done.returncode:
             reason = done.stderr.decode(errors="replace").strip() or "incomplete"
             raise Refused(f"cannot write {path}: {reason}")
+
+
+def _give_up(runner: Any, interrupt: KeyboardInterrupt) -> NoReturn:
+    """End a command at Ctrl-C; fabric would wait until the program on the host closes its output."""
+    runner.channel.give_up()
+    raise interrupt
 
 
 def _sudo_error(user: str, complaint: str) -> Denied:
