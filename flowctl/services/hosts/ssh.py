@@ -118,7 +118,7 @@ class _SshProcess:
 
     def close(self) -> None:
         """Close the streams of an ended process; fabric calls this after a timeout, too."""
-        if self._is_killed or self._process.poll() is None:
+        if self._process.poll() is None:
             self.give_up()
             return
         for stream in (self._process.stdout, self._process.stderr):
