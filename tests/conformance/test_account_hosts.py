@@ -6,9 +6,11 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 import pytest
+from msgspec import structs
 
 from flowctl.errors import StateDenied
 from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import CallId
@@ -140,6 +142,26 @@ def test_retry_of_a_step_closes_the_report_of_another_host(team: Team, role: Rol
         "UPDATE call SET status = 'superseded', failure = NULL, error = '' WHERE id = 'failed_h2'"
     )
     assert team.refusals(name, [hiding])
+
+
+def test_an_operator_continues_a_composition_that_a_task_returned(team: Team) -> None:
+    traffic = team.owner.traffic
+    program = canvases.pipeline(canvases.pipeline(canvases.step("a.mark")))
+    commit = canvases.launch_commit(program, 5, "task", exit="shop.a.task")
+    assert commit.launch is not None
+    canvas = structs.replace(commit.launch.canvas, is_returned=True, is_composition=True)
+    commit.launch = structs.replace(commit.launch, canvas=canvas)
+    (step,) = traffic.recorder.commit([commit]).next_steps["task"]
+    traffic.recorder.commit([canvases.failure_commit(step)])
+    assert traffic.calls.get("task").failed_step == step.message.id
+    failed = {"status": CallStatus.FAILED, "result": None, "plug": RESULT_PLUG}
+    traffic.recorder.commit([stores.finished_commit("relay", parent="task", **failed)])
+    team.add("hosts_operator", Role.OPERATOR)
+    with team.store("hosts_operator") as store:
+        store.traffic.retries.reopen([step.message.id])
+    assert traffic.calls.get("relay").is_relay
+    assert traffic.calls.get(step.message.parent).status is CallStatus.WAITING
+    assert traffic.calls.get("task").status is CallStatus.WAITING
 
 
 def test_a_host_can_get_a_new_account(team: Team) -> None:

@@ -15,7 +15,8 @@ import pydantic
 import pydantic.v1
 import pytest
 
-from flowctl import App, CallFailed, FileCopy, LocalFlow
+from flowctl import App, FileCopy, LocalFlow
+from flowctl.errors import InvalidArguments
 from flowctl.portable.converters.conversion import converter
 
 app = App("arrivals")
@@ -223,7 +224,7 @@ def test_a_webhook_ignores_further_fields_but_checks_the_declared_ones() -> None
         payment = {"id": 1, "payer": {"id": 2, "a": 0, "b": 0}, "new": 3}
         assert delivered(flow, event, payment) == "Payment(id=1, payer=Ping(id=2))"
         assert delivered(flow, spread, {"id": 1, "text": "a", "new": 2}) == "1 a"
-        with pytest.raises(CallFailed, match='missing argument "text"'):
+        with pytest.raises(InvalidArguments, match='missing argument "text"'):
             delivered(flow, spread, {"id": 1, "test": "a"})
 
 
