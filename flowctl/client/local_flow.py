@@ -267,9 +267,8 @@ class LocalFlow:
         """Return a socket with the parameters of its function, whose code is loaded for that."""
         with self._lock:
             self._load_code()
-        return replace(
-            socket, task=self._control.store.flows.socket(socket.name, socket.network).task
-        )
+        loaded = sockets.find(self._control, f"{socket.network}/{socket.name}")
+        return replace(socket, task=loaded.task)
 
     def _opening(self) -> nullcontext[Control]:
         return nullcontext(self._control)

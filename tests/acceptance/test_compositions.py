@@ -100,7 +100,7 @@ def test_commands_show_one_failure_and_retry_it_with_a_short_input(cluster, shop
     order = '{"id": 1, "items": ["pot"]}'
     call = cluster.flowctl("send", "tasks.checkout", order).strip()
     assert "KeyError" in cluster.invoke("result", call, "--timeout", "60s").stderr
-    assert "1 call failed" in cluster.invoke("wait", "run", call).stdout
+    assert "1 call failed" in cluster.invoke("wait", "run", call).stderr
     (failure,) = json.loads(cluster.flowctl("errors", "-o", "json"))
     assert failure["socket"] == "tasks.price"
     assert (

@@ -339,10 +339,11 @@ def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:
 
 
 def _fields_of(socket: Socket, inbound: Sequence[Plug]) -> list[Field]:
-    """Return the fields for the sheet of a socket, with its join rule only if it has a join."""
+    """Return the fields for the sheet of a socket, without the join rule if it is known to have no join."""
     spec = socket.spec
     has_join = spec.join != Join() or spec.wait_all or any(plug.spec.argument for plug in inbound)
-    return [field for field in _without_pauses(SOCKETS) if has_join or field.key != "join"]
+    may_join = has_join or socket.task is None
+    return [field for field in _without_pauses(SOCKETS) if may_join or field.key != "join"]
 
 
 def socket_sheet(

@@ -24,11 +24,11 @@ from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
 from flowctl.services.calls import calls, queued, replays
-from flowctl.services.calls.typed_inputs import with_arguments
 from flowctl.services.control import Control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.queues import queues
 from flowctl.services.values.payloads import self_contained
 

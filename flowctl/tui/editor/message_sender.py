@@ -16,9 +16,9 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.render.basics.tones import Tone
 from flowctl.services.calls import calls
-from flowctl.services.calls.typed_inputs import needed_arguments, with_arguments
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
+from flowctl.services.networks.typed_inputs import needed_arguments, with_arguments
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import line

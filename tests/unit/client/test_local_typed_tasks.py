@@ -79,7 +79,7 @@ def test_a_missing_due_time_is_explained(flow, typed):
 
 
 def test_only_a_socket_with_a_join_shows_its_rule(flow, typed):
-    flow.load(typed.app)
+    typed.receive.send(typed.Order(1))
     plain = kinds.sheet(flow._control, "socket", "tasks.receive")
     assert "join" not in dict(plain.properties)
     assert [queue["held_calls"] for queue in plain.document["queues"]] == [0, 0]
