@@ -2,7 +2,6 @@
 
 import contextlib
 import importlib
-import json
 import os
 import signal
 import sys
@@ -101,12 +100,9 @@ def test_commands_show_one_failure_and_retry_it_with_a_short_input(cluster, shop
     call = cluster.flowctl("send", "tasks.checkout", order).strip()
     assert "KeyError" in cluster.invoke("result", call, "--timeout", "60s").stderr
     assert "1 call failed" in cluster.invoke("wait", "run", call).stderr
-    (failure,) = json.loads(cluster.flowctl("errors", "-o", "json"))
-    assert failure["socket"] == "tasks.price"
-    assert (
-        "nothing was sent"
-        in cluster.invoke("errors", "retry", failure["id"], "--input", "3").stderr
-    )
-    cluster.flowctl("errors", "retry", failure["id"], "--input", '"tea"')
+    (step,) = cluster.flowctl("errors", "-o", "name").split()
+    assert cluster.flowctl("errors", "--socket", "tasks.price", "-o", "name").split() == [step]
+    assert "nothing was sent" in cluster.invoke("errors", "retry", step, "--input", "3").stderr
+    cluster.flowctl("errors", "retry", step, "--input", '"tea"')
     assert cluster.flowctl("result", call, "--timeout", "60s").strip() == '"1: 4.5"'
     assert "does not wait" in cluster.invoke("scale", "tasks=2", "--timeout", "9s").stderr
