@@ -111,7 +111,7 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -
         await shown.until_shows("P95")
         titles, first, *_ = (row.split() for row in shown.content())
         assert {"TASK", "RATE", "FAIL", "P50", "P95", "WAIT", "AGE", "TIME"} <= set(titles)
-        assert {HEAVY, "240", "45s"} <= set(first)
+        assert {HEAVY.removeprefix("tasks."), "240", "45s"} <= set(first)
         await shown.press("down", "m")
         await shown.until_shows("KeyError")
 
