@@ -19,6 +19,7 @@ from agentd.worker.call.joins import is_gathered
 from agentd.worker.call.streams import Stream
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
+from agentd.worker.commit.lingering import Lingering
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors import executor_setup
@@ -35,7 +36,6 @@ from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer
 from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.partition_demand import (
-    MAX_LINGER,
     Demand,
     PartitionIntake,
     taken_calls,
@@ -105,6 +105,7 @@ class Worker:
     def _connect(self, control: Control) -> None:
         """Create the parts that use the broker, the database or the store of values."""
         self._consumer = self._make_consumer(control)
+        self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
         self._watcher.on_check = OlderMarker(control, self._identity).follow
@@ -434,9 +435,7 @@ class Worker:
         self._reporter.count(len(ended), failed=len(failures))
         commits = [commit_of(item, outcome) for item, outcome in ended]
         linger = self._executors.linger(commits, self._admission.waiting)
-        self._committer.commit(
-            commits, min(linger, MAX_LINGER) if self._admission.has_partitions else linger
-        )
+        self._committer.commit(commits, self._lingering.seconds(commits, linger))
         # Calls turned out to be shorter than assumed
         if 1.5 * self._window < self._executors.window():
             self._set_prefetch()

@@ -118,12 +118,16 @@ class Consumer:
             if mine := _tags_of(tags, number):
                 subscription.ack(mine)
 
+    def room_for_ended(self) -> int:
+        """Return how many ended calls may stay unacknowledged without delaying further deliveries."""
+        return self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
+
     def ack_later(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries together with those that follow soon, if the prefetch has room.
 
         A broker writes each acknowledgement to its disk, and the next message would wait behind it.
         """
-        room = self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
+        room = self.room_for_ended()
         now = self._clock.monotonic()
         with self._lock:
             if not self._delayed:

@@ -1,0 +1,58 @@
+"""Outcomes under steady load share their commits, and nobody waits for that in vain for long."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+from itertools import accumulate
+
+import pytest
+
+from agentd.worker.commit.lingering import STEADY_LINGER, SteadyLoad
+
+
+def commit_times(ends: Iterable[float]) -> list[float]:
+    """Return when each outcome is committed; as in the committer, the earliest time counts for all that wait."""
+    load = SteadyLoad()
+    groups: list[tuple[float, int]] = []
+    for end in ends:
+        due, count = end + load.linger(end), 1
+        if groups and groups[-1][0] > end:
+            earlier, waiting = groups.pop()
+            due, count = min(due, earlier), waiting + 1
+        groups.append((due, count))
+    return [due for due, count in groups for _ in range(count)]
+
+
+def test_calls_at_random_moments_share_commits_and_wait_briefly() -> None:
+    dice = random.Random(1)
+    ends = list(accumulate(dice.expovariate(100) for _ in range(10_000)))
+    commits = commit_times(ends)
+    assert len(set(commits)) < len(ends) / 6
+    delays = [commit - end for commit, end in zip(commits, ends, strict=True)]
+    assert max(delays) == pytest.approx(STEADY_LINGER)
+
+
+def test_rare_calls_are_committed_at_once() -> None:
+    ends = [number * 0.05 for number in range(100)]
+    assert commit_times(ends) == ends
+
+
+@pytest.mark.parametrize("senders", [1, 8])
+def test_senders_that_poll_for_each_result_lose_little_time(senders: int) -> None:
+    load = SteadyLoad()
+    now = waited = 0.0
+    while now < 60:
+        lingers = [load.linger(now + 0.001 * number) for number in range(senders)]
+        waited += min(lingers)
+        now += min(lingers) + 0.012
+    assert waited < 0.02 * now
+
+
+def test_steady_load_is_grouped_again_after_such_senders() -> None:
+    load = SteadyLoad()
+    now = 0.0
+    while now < 60:
+        now += load.linger(now) + 0.012
+    lingers = [load.linger(now + 0.01 * number) for number in range(1200)]
+    assert all(lingers[-100:])
