@@ -21,9 +21,9 @@ from flowctl.clock import within
 from flowctl.config.cluster_use import note_use
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
+from flowctl.model.calls import tags as run_tags
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.tags import FoundRun, selector
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.recipe.syntax import times
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from flowctl.model.calls.causes import Explanation
     from flowctl.model.calls.comparisons import Comparison
     from flowctl.model.calls.replay_plans import ReplayPlan
+    from flowctl.model.calls.tags import FoundRun
     from flowctl.model.calls.waits import Wait
     from flowctl.portable.tasks.app import App
 
@@ -163,7 +164,7 @@ class Flow:
 
         Tags are as for `find_calls`; a value alone also matches an idempotency key.
         """
-        if not (chosen := selector(tags)) or limit < 1:
+        if not (chosen := run_tags.selector(tags)) or limit < 1:
             raise InvalidInput("find_runs needs a tag or a value, and a positive limit")
         return found_runs.find(self._session.control, chosen, limit)
 
@@ -197,7 +198,7 @@ class Flow:
         """
         control = self._session.control
         return tagged_cancellations.cancel(
-            control, selector(tags), only_tagged=only_tagged, force=force
+            control, run_tags.selector(tags), only_tagged=only_tagged, force=force
         )
 
     def replay_calls(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import unicodedata
 from collections.abc import Generator
 from contextlib import closing
@@ -11,17 +10,18 @@ from typing import BinaryIO
 
 from flowctl.errors import NotText
 from flowctl.portable.formats import charsets
+from flowctl.regex import lazy_compile
 
 STDIN = "stdin"
 _PASTED = (
-    (re.compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
+    (lazy_compile("```"), "a Markdown fence", "remove the lines that begin with ```"),
     (
-        re.compile("[\u00b4\u2018-\u201f\u00ab\u00bb\u2033]"),
+        lazy_compile("[\u00b4\u2018-\u201f\u00ab\u00bb\u2033]"),
         "the quotation mark {}",
         'use " instead',
     ),
     (
-        re.compile("[^\\S \t\r\n]|[\u200b\u2060\ufeff]"),
+        lazy_compile("[^\\S \t\r\n]|[\u200b\u2060\ufeff]"),
         "a {name} (U+{code:04X})",
         "type a plain space",
     ),

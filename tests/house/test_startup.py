@@ -77,6 +77,13 @@ def test_help_imports_neither_state_nor_broker(tmp_path: Path, words: tuple[str,
     assert [name for name in (*HEAVY, *STATE) if name in found] == []
 
 
+def test_the_client_starts_without_converters_and_tags() -> None:
+    code = "import sys; from flowctl import Flow; print(*sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    unused = {"flowctl.portable.converters.conversion", "flowctl.model.calls.tags", "hashlib"}
+    assert unused & set(done.stdout.split()) == set()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "slow"),

@@ -10,7 +10,6 @@ in the references, where `find` sees it.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
 from collections import deque
@@ -169,6 +168,8 @@ def canonical(field: Scalar) -> str:
     shown = hide_links(field)
     if len(field) <= MAX_TEXT and field.isprintable() and shown == field:
         return field
+    import hashlib  # takes time to load
+
     digest = hashlib.sha256(field.encode(errors="surrogatepass")).hexdigest()[:32]
     start = "".join(letter if letter.isprintable() else "?" for letter in shown[:64])
     return f"{start}#{digest}"

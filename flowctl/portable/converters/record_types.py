@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import difflib
 import inspect
 import json
 import reprlib
@@ -59,6 +58,8 @@ def check_names(given: Collection[str], known: Collection[str], needed: Any, wor
     """Refuse unknown names, then missing ones; `word` is `field` or `argument`."""
     for name in given:
         if name not in known:
+            import difflib  # takes time to load
+
             near = difflib.get_close_matches(str(name), list(known), 1)
             hint = (
                 f'did you mean "{near[0]}"?' if near else f"expected {', '.join(known) or 'none'}"

@@ -15,7 +15,6 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
-from flowctl.portable.converters.conversion import list_of, tuple_of
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.steps import Branches, Part, in_series
@@ -137,6 +136,8 @@ class Composable(ABC, Generic[P, R]):
 
         With `on_failure="omit"`, the list lacks the results of failed calls.
         """
+        from flowctl.portable.converters.conversion import list_of  # its imports take time
+
         result, app = composable(self).outline
         calls = tuple(self.s(value).tree for value in values)
         return Composition(Branches(calls, _omits(on_failure)), list_of(result), app)
@@ -189,7 +190,7 @@ class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[m
     @property
     def outline(self) -> tuple[Converter, Any]:
         results = [branch.outline[0] for branch in self._branches]
-        return _as_list(tuple_of(results)), self._branches[0].outline[1]
+        return _as_list(_tuple_of(results)), self._branches[0].outline[1]
 
     def _collect(self, calls: Sequence[Composition[Any]]) -> Composition[Any]:
         return Composition(Branches(tuple(call.tree for call in calls)), *self.outline)
@@ -231,11 +232,17 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
         raise TypeError(
             f"parallel() got compositions and {others[0]!r}; add its arguments: .s(...)"
         )
-    result = tuple_of([part.result for part in parts])
+    result = _tuple_of([part.result for part in parts])
     is_list = any(isinstance(branch, (list, tuple)) for branch in branches)
     app = next((part.app for part in parts if part.app), None)
     tree = Branches(tuple(part.tree for part in parts))
     return Composition(tree, _as_list(result) if is_list else result, app)
+
+
+def _tuple_of(results: list[Converter]) -> Converter:
+    from flowctl.portable.converters.conversion import tuple_of  # its imports take time
+
+    return tuple_of(results)
 
 
 def _as_list(converter: Converter) -> Converter:
