@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+import dataclasses
 import random
 from collections.abc import Iterable
 from itertools import accumulate
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from agentd.worker.commit.lingering import STEADY_LINGER, SteadyLoad
+from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.lingering import STEADY_LINGER, Lingering, SteadyLoad
+from flowctl.model.calls.messages import Outgoing
+from tests.executor_harness import Still
+from tests.flows import item, message, route
+from tests.stores import finished_commit
+
+ROOM = 5
+FINAL = Commit(item(route()), finished_commit("c1"))
+NEXT = Outgoing(queue="next", message=message())
 
 
 def commit_times(ends: Iterable[float]) -> list[float]:
@@ -56,3 +69,31 @@ def test_steady_load_is_grouped_again_after_such_senders() -> None:
         now += load.linger(now) + 0.012
     lingers = [load.linger(now + 0.01 * number) for number in range(1200)]
     assert all(lingers[-100:])
+
+
+def linger_of_second(commit: Commit, *, in_flight: int = 1, has_partitions: bool = False) -> float:
+    """Return how long an outcome waits that directly follows another, while the executors are idle."""
+    admission: Any = SimpleNamespace(has_partitions=has_partitions)
+    consumer: Any = SimpleNamespace(room_for_ended=lambda: ROOM)
+    lingering = Lingering(admission, consumer, range(in_flight), Still())
+    lingering.seconds([FINAL], while_busy=0.0)
+    return lingering.seconds([commit], while_busy=0.0)
+
+
+@pytest.mark.parametrize(
+    "commit",
+    [
+        replace(FINAL, item=replace(FINAL.item, message=message(reply_to="sender"))),
+        replace(FINAL, item=item(dataclasses.replace(route(), has_lane=True))),
+        replace(FINAL, finished=replace(FINAL.finished, outgoing=(NEXT,))),
+    ],
+    ids=["awaited", "in a lane", "with an output"],
+)
+def test_an_outcome_that_something_waits_for_is_committed_at_once(commit: Commit) -> None:
+    assert linger_of_second(commit) == 0.0
+
+
+def test_outcomes_do_not_use_up_the_prefetch_or_the_places_of_a_limit() -> None:
+    assert linger_of_second(FINAL, in_flight=ROOM) == STEADY_LINGER
+    assert linger_of_second(FINAL, in_flight=ROOM + 1) == 0.0
+    assert linger_of_second(FINAL, has_partitions=True) == 0.0
