@@ -24,7 +24,9 @@ from tests.bench.run import run
 from tests.bench.tables import all_tables
 
 TITLES = {
-    "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
+    "goals": "Goals", "spread": "Beside other task queues", "servers": "The servers alone",
+    "hops": "Beside all others", "fairness": "Fairness and growth", "canvases": "Canvases",
+    "computing": "Calls that compute", "bulk": "Many messages at once",
     "guarantees": "Guarantees", "alone": "flowctl alone", "api": "HTTP API", "idle": "Idle", "start": "Start",
     "waiting": "Calls that wait", "celery": "A Celery application",
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",

@@ -9,10 +9,14 @@ import json
 import statistics
 import sys
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import NamedTuple
 
+from tabulate import tabulate
+
+UNKNOWN = "-"
 Found = float | Mapping[str, float]
 
 
@@ -21,10 +25,17 @@ class Figures(NamedTuple):
 
     values: dict[str, float]
     failures: dict[str, str]
+    samples: Mapping[str, Sequence[float]] = MappingProxyType({})
+    """All values of the figures that were measured several times."""
 
     def get(self, name: str) -> float | None:
         """Return a figure, or None where it was not measured."""
         return self.values.get(name)
+
+    def cell(self, name: str) -> str:
+        """Return a figure as tables show it."""
+        value = self.get(name)
+        return UNKNOWN if value is None else format_figure(value)
 
     def below(self, prefix: str) -> dict[str, float]:
         """Return the figures whose names begin so, by the rest of their names."""
@@ -79,7 +90,9 @@ def collect(path: Path) -> Figures:
         if "value" in line:
             values.setdefault(line["name"], []).append(line["value"])
     failures = {line["name"]: line["failure"] for line in lines if "failure" in line}
-    return Figures({name: statistics.median(all_) for name, all_ in values.items()}, failures)
+    medians = {name: statistics.median(all_) for name, all_ in values.items()}
+    samples = {name: all_ for name, all_ in values.items() if len(all_) > 1}
+    return Figures(medians, failures, samples)
 
 
 def reason(error: BaseException) -> str:
@@ -93,6 +106,13 @@ def format_figure(value: float) -> str:
     if value and abs(value) < 1000:
         return f"{value:.3g}"
     return f"{value:,.0f}"
+
+
+def markdown_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> str:
+    """Return a table, or nothing at all where nothing was measured."""
+    if not rows:
+        return ""
+    return tabulate(rows, headers, tablefmt="github", disable_numparse=True)
 
 
 def log(text: str) -> None:

@@ -166,6 +166,18 @@ def _large(what: str, size: int, *operation: str) -> Value:
     )
 
 
+def _against_rabbit_peers(who: str, what: str, best: Callable[..., float] = min) -> Value:
+    """Divide a figure of the headline by the better of those of Celery and Dramatiq."""
+
+    def value(figures: Figures) -> float | None:
+        ours, *peers = (
+            figures.get(f"headline/{name}/{what}") for name in (who, CELERY_REDIS, DRAMATIQ)
+        )
+        return ours / best(peers) if ours and all(peers) else None
+
+    return value
+
+
 def _race(who: str, what: str) -> str:
     return f"race/{who}/{what}"
 
@@ -267,4 +279,9 @@ GOALS = (
     Goal("19a", "planted causes that `errors explain` finds among noise, without a false one", of("causes/simulated/planted causes found, and no other, %"), 95, False, unit="%"),
     Goal("19b", "simulations of random failures in which it reports a cause", of("causes/simulated/random failures with a cause, %"), 1, unit="%"),
     Goal("19c", "its time among 1,100,000 calls", worst(*(f"causes/{n}/1,100,000 calls, s" for n in ("SQLite", "Postgres"))), 2, unit="s"),
+    Goal("20a", "start of a program and its first send, compared with the faster of Celery and Dramatiq", _against_rabbit_peers(OURS, "first send"), 1, unit="x"),
+    Goal("20b", "CPU time of daemons and worker at 100 calls a second, compared with the lower of theirs", _against_rabbit_peers(OURS, "cpu"), 1, unit="x"),
+    Goal("20c", "the same with SQLite", _against_rabbit_peers(EMBEDDED, "cpu"), 1, unit="x"),
+    Goal("20d", "round trip, compared with Celery", ratio(f"headline/{OURS}/trip", f"headline/{CELERY_REDIS}/trip"), 1, unit="x"),
+    Goal("20e", "calls per second from a loop of single sends, compared with the faster of Celery and Dramatiq", _against_rabbit_peers(OURS, "loop", max), 1, False, unit="x"),
 )  # fmt: skip

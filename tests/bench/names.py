@@ -12,6 +12,8 @@ BARE_DRAMATIQ = "Dramatiq, no results, 8 threads"
 DBOS = "DBOS, Postgres"
 TASKIQ = "taskiq, results in Redis"
 HUEY = "Huey, Redis"
+PGQUEUER = "PgQueuer, Postgres"
+QUEUE_ALONE = "the servers alone"
 DASK = "Dask, in memory"
 RAY = "Ray, in memory"
 OURS_IN_THREADS = f"{OURS}, threads"
@@ -36,6 +38,7 @@ GUARANTEES = {
     DBOS: "queue, result of each step and result on disk; an interrupted call continues after its last step",
     TASKIQ: "quorum queue, confirms, acknowledged when the result is saved; results in memory",
     HUEY: "queue and results in memory; a call is lost if its process is killed",
+    PGQUEUER: "queue and status on disk, no results; a repeated call runs again",
     DASK: "calls and results in memory; calls of a lost worker run again, but nothing survives the scheduler",
     RAY: "calls and results in memory; calls of a lost worker run again, but nothing survives their sender",
 }

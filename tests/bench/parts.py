@@ -38,7 +38,7 @@ from tests.bench import (
 )
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.bench.race import course
+from tests.bench.race import course, headline
 
 
 class Part(NamedTuple):
@@ -56,6 +56,7 @@ def _hops(name: str) -> Callable[[Path, Notes, Options], None]:
 
 
 PARTS = {
+    "headline": Part(headline.measure, "the table of the README", limit=3600.0),
     "startup": Part(startup.measure, "commands; from `up` to the first result"),
     "idle": Part(idle.measure, "what it costs when nothing happens"),
     "race": Part(course.measure, "flowctl beside other systems", limit=3600.0),

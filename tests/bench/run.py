@@ -27,7 +27,7 @@ QUIET = 3.0
 """Seconds before each part in which nothing of ours runs: what is busy then is others."""
 GRACE = 90.0
 """Seconds for a part to put everything away after it was told to end."""
-_BY_PART = ("parts", "figures", "failures")
+_BY_PART = ("parts", "figures", "samples", "failures")
 
 
 def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str, Any]:
@@ -53,6 +53,7 @@ def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str
         took = time.monotonic() - since
         results["parts"][name] = {"seconds": round(took), "others, % of all cpus": busy} | own
         results["figures"] |= found.values
+        results["samples"] |= found.samples
         results["failures"] |= found.failures
         if not own:
             results["minutes"] = round((time.monotonic() - began) / 60, 1)
@@ -69,6 +70,7 @@ def _new_record(options: Options) -> dict[str, Any]:
         "options": dataclasses.asdict(options),
         "parts": {},
         "figures": {},
+        "samples": {},
         "failures": {},
     }
 
@@ -77,7 +79,9 @@ def _without(record: dict[str, Any], names: Sequence[str]) -> dict[str, Any]:
     """Return a record without what it tells of these parts."""
     for kind in _BY_PART:
         record[kind] = {
-            key: value for key, value in record[kind].items() if key.partition("/")[0] not in names
+            key: value
+            for key, value in record.get(kind, {}).items()
+            if key.partition("/")[0] not in names
         }
     return record
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tabulate import tabulate
-
-from tests.bench.figures import Figures, format_figure
+from tests.bench import comparison
+from tests.bench.figures import UNKNOWN, Figures, format_figure, markdown_table
 from tests.bench.goals import Verdict, series, verdicts
 from tests.bench.names import (
     BARE_DRAMATIQ,
@@ -33,22 +32,13 @@ LAP = (
     ("calls/s, 1 process", "one"), ("calls/s, 2 processes", "two"), ("two-stage flows/s", "flows"),
     ("round trip, median, ms", "p50"), ("round trip, 99th percentile, ms", "p99"),
 )  # fmt: skip
-HEADLINE = (
-    ("calls per second, one process", "one", max), ("two-stage flows per second", "flows", max),
-    ("round trip of a call, ms", "p50", min), ("1,000 parallel calls, gathered, s", "wide", min),
-    ("chain of 100 calls, s", "deep", min),
-)  # fmt: skip
-"""The figures of the README, each with the function that selects the best value."""
-HEADLINE_SYSTEMS = {
-    OURS: "flowctl", CELERY_REDIS: "Celery", DRAMATIQ: "Dramatiq", DBOS: "DBOS", HUEY: "Huey", RAY: "Ray",
-}  # fmt: skip
-UNKNOWN = "-"
 NOISE = 10.0
 """Percent of all cpus that others may use before the figures are to be doubted."""
 FAIR = (
     ("total time / ideal", "makespan"), ("idle time of processes, s", "idle"),
-    ("adding a process, s", "grown"), ("1,000 parallel calls, s", "wide"), ("100 successive calls, s", "deep"),
+    ("adding a process, s", "grown"),
 )  # fmt: skip
+CANVASES = (("1,000 parallel calls, s", "wide"), ("100 successive calls, s", "deep"))
 EDITED = (10, 200)
 """Numbers of processors of the networks in which keys are measured."""
 LARGE = {
@@ -85,10 +75,17 @@ def all_tables(record: dict[str, Any]) -> dict[str, str]:
 
 def page_tables(record: dict[str, Any]) -> dict[str, str]:
     """Return the tables that the documents may contain, by name."""
-    figures = Figures(record["figures"], record["failures"])
+    figures = Figures(record["figures"], record["failures"], record.get("samples", {}))
     return {
         "machine": machine(record),
-        "main": headline(figures),
+        "main": comparison.headline(figures),
+        "spread": comparison.headline(figures, with_spread=True),
+        "servers": comparison.server_limits(figures),
+        "further": comparison.further_systems(figures),
+        "costs": costs(figures),
+        "computing": computing(figures),
+        "bulk": bulk(figures),
+        "canvases": racers(figures, CANVASES),
         "hops": racers(figures, LAP),
         "fairness": racers(figures, FAIR),
         "guarantees": guarantees(figures),
@@ -147,15 +144,11 @@ def run(record: dict[str, Any]) -> str:
 
 
 def machine(record: dict[str, Any]) -> str:
-    """Describe the hardware, the length of the comparison, and what could not be measured."""
-    parts, options = record["parts"], record["options"]
-    machines = dict.fromkeys(part.get("machine", record["machine"]) for part in parts.values())
-    rounds = parts.get("race", {}).get("rounds", options["rounds"])
-    counted = "once" if rounds == 1 else f"{rounds} times, and the median counts"
-    line = (
-        f"Machine: {'; '.join(machines)}. "
-        f"In the comparison, each measurement of about {options['seconds']:g} s ran {counted}."
+    """Describe the hardware and what could not be measured."""
+    machines = dict.fromkeys(
+        part.get("machine", record["machine"]) for part in record["parts"].values()
     )
+    line = f"Machine: {'; '.join(machines)}."
     return "\n".join([line, *_failures(record)])
 
 
@@ -183,33 +176,63 @@ def goals(found: Sequence[Verdict]) -> str:
         measured = UNKNOWN if value is None else f"{format_figure(value)}{unit}"
         bound = f"{sign} {format_figure(goal.bound)}{unit}"
         rows.append([goal.number, goal.text, bound, measured, verdict.word])
-    return _table(rows, ["", "what is measured", "goal", "measured", ""])
-
-
-def headline(figures: Figures) -> str:
-    """Five figures beside those of other systems; the best of each is bold."""
-    rows = []
-    for title, what, best in HEADLINE:
-        names = [f"race/{who}/{what}" for who in HEADLINE_SYSTEMS]
-        winner = best(figures.values.keys() & names, key=figures.get, default=None)
-        cells = [
-            f"**{_cell(figures, name)}**" if name == winner else _cell(figures, name)
-            for name in names
-        ]
-        rows.append([title, *cells])
-    return _table(_known_rows(rows), ["", *HEADLINE_SYSTEMS.values()])
+    return markdown_table(rows, ["", "what is measured", "goal", "measured", ""])
 
 
 def racers(figures: Figures, columns: Sequence[tuple[str, str]]) -> str:
     """All systems side by side, those that were measured."""
-    rows = [[who, *(_cell(figures, f"race/{who}/{what}") for _, what in columns)] for who in RACERS]
-    return _table(_known_rows(rows), ["system", *(title for title, _ in columns)])
+    rows = [[who, *(figures.cell(f"race/{who}/{what}") for _, what in columns)] for who in RACERS]
+    return markdown_table(_known_rows(rows), ["system", *(title for title, _ in columns)])
 
 
 def guarantees(figures: Figures) -> str:
     """What each of the systems promises."""
-    names = [who for who in RACERS if figures.below(f"race/{who}/")]
-    return _table([[who, GUARANTEES[who]] for who in names], ["system", "guarantees"])
+    shown = [*comparison.SYSTEMS, *comparison.FURTHER_SYSTEMS]
+    measured = {name.split("/")[1] for name in figures.values}
+    rows = [[who, GUARANTEES[who]] for who in shown if who in measured and who != EMBEDDED]
+    return markdown_table(rows, ["system", "guarantees"])
+
+
+def costs(figures: Figures) -> str:
+    """What some features add to a call, in percent."""
+    measures = {
+        "annotations with a dataclass, to a round trip": "typed/{}/added, %",
+        "a tag on every run, to a round trip": "tags/{}/tags, added to a round trip, %",
+        "a tag on every run, to a call of a backlog": "tags/{}/tags, added time per call, %",
+    }
+    rows = [
+        [text, *(figures.cell(name.format(who)) for who in (EMBEDDED, OURS))]
+        for text, name in measures.items()
+    ]
+    rows.append(["a container, to a round trip", figures.cell("containers/call/more, %"), UNKNOWN])
+    return markdown_table(_known_rows(rows), ["% added by", "SQLite", "RabbitMQ + Postgres"])
+
+
+def computing(figures: Figures) -> str:
+    """Functions that use a cpu, on one and on two cores."""
+    measures = {
+        "calls of 5 ms a second": f"race/{OURS}/5 ms of cpu, {{}}",
+        "calls of 20 ms a second": f"race/{OURS}/20 ms of cpu, {{}}",
+        "`make demo`, s": "codestats/{}/flow, s",
+        "the same with its start and end, s": "codestats/{}/up, apply, run and down, s",
+        "the same work in `multiprocessing.Pool`, s": "codestats/{}/pool, s",
+    }
+    rows = [
+        [text, *(figures.cell(name.format(cores)) for cores in (1, 2))]
+        for text, name in measures.items()
+    ]
+    return markdown_table(_known_rows(rows), ["what is measured", "one executor", "two executors"])
+
+
+def bulk(figures: Figures) -> str:
+    """Many messages at once."""
+    measures = {
+        "messages/s sent by `send_many`": "sends, Python",
+        "messages/s sent by `flowctl send --each`": "sends, shell",
+        "joined pairs/s, two workers": "pairs",
+    }
+    rows = [[text, figures.cell(f"race/{OURS}/{what}")] for text, what in measures.items()]
+    return markdown_table(_known_rows(rows), ["what is measured", "RabbitMQ + Postgres"])
 
 
 def alone(figures: Figures) -> str:
@@ -219,7 +242,6 @@ def alone(figures: Figures) -> str:
         ("messages/s of a program that only receives, records and acknowledges", "bare"),
         ("calls/s with `track: errors`", "track errors"),
         ("calls/s with `track: none`", "track none"),
-        ("joined pairs/s, two workers", "pairs"),
         ("100 successive calls that alternate between two processors, s", "deep, two processors"),
         ("commit in Postgres, median, ms", "one commit/p50"),
         ("commit in Postgres, 99th percentile, ms", "one commit/p99"),
@@ -230,48 +252,34 @@ def alone(figures: Figures) -> str:
             "bare trip/p50",
         ),
         ("the same, 99th percentile, ms", "bare trip/p99"),
-        ("messages/s sent from Python", "sends, Python"),
-        ("messages/s sent by `flowctl send --each`", "sends, shell"),
-        ("calls/s that compute for 5 ms, one executor", "5 ms of cpu, 1"),
-        ("calls/s that compute for 5 ms, two executors", "5 ms of cpu, 2"),
-        ("calls/s that compute for 20 ms, one executor", "20 ms of cpu, 1"),
-        ("calls/s that compute for 20 ms, two executors", "20 ms of cpu, 2"),
     ]
-    rows = [[text, _cell(figures, f"race/{OURS}/{what}")] for text, what in measures]
-    for count, cores in ((1, "one core"), (2, "two cores")):
-        demo = [
-            (f"`make demo` with `multiprocessing.Pool`, {cores}, s", "pool, s"),
-            (f"`make demo` with flowctl, {cores}, s", "flow, s"),
-            (f"`make demo` with flowctl, {cores}, with its start and end, s", "up, apply, run and down, s"),
-        ]  # fmt: skip
-        rows += [[text, _cell(figures, f"codestats/{count}/{name}")] for text, name in demo]
-    return _table(_known_rows(rows), ["what is measured", "value"])
+    rows = [[text, figures.cell(f"race/{OURS}/{what}")] for text, what in measures]
+    return markdown_table(_known_rows(rows), ["what is measured", "value"])
 
 
 def api(figures: Figures) -> str:
     """Calls with their results over HTTP beside those of the Python client."""
     rows = [
-        [text, *(_cell(figures, f"api/{name}/{what}") for name in (EMBEDDED, OURS))]
+        [text, *(figures.cell(f"api/{name}/{what}") for name in (EMBEDDED, OURS))]
         for text, what in (
             ("`POST` requests/s, 1 connection", "HTTP, 1"),
-            ("calls/s of the Python client, 1 thread", "Python, 1"),
             ("`POST` requests/s, 8 connections", "HTTP, 8"),
             ("calls/s of the Python client, 8 threads", "Python, 8"),
         )
     ]
-    return _table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
+    return markdown_table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
 
 
 def idle(figures: Figures) -> str:
     """What it costs when nothing happens."""
     rows = [
-        [f"{text} {who}, {unit.replace('cpu', 'core')}", *(_cell(figures, f"idle/{name}/{who}, {unit}") for name in (EMBEDDED, OURS))]
+        [f"{text} {who}, {unit.replace('cpu', 'core')}", *(figures.cell(f"idle/{name}/{who}, {unit}") for name in (EMBEDDED, OURS))]
         for text, unit in (("CPU use of", "% of a cpu"), ("memory of", "MB"))
         for who in ("worker", "agentd", "schedulerd")
     ]  # fmt: skip
-    scaled = (_cell(figures, f"idle/{name}/scale 1 to 4 --wait") for name in (EMBEDDED, OURS))
+    scaled = (figures.cell(f"idle/{name}/scale 1 to 4 --wait") for name in (EMBEDDED, OURS))
     rows.append(["`flowctl scale --wait` from 1 to 4, s", *scaled])
-    return _table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
+    return markdown_table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
 
 
 def start(figures: Figures) -> str:
@@ -282,9 +290,9 @@ def start(figures: Figures) -> str:
     ]
     first = "from up to the first result, s"
     rows.append(
-        ["`flowctl up -d`, `apply` and a first `call`, s", _cell(figures, f"startup/{first}")]
+        ["`flowctl up -d`, `apply` and a first `call`, s", figures.cell(f"startup/{first}")]
     )
-    return _table(_known_rows(rows), ["run time", "value"])
+    return markdown_table(_known_rows(rows), ["run time", "value"])
 
 
 def _start_text(figure: str) -> str:
@@ -303,7 +311,7 @@ def editor_table(figures: Figures) -> str:
         "undo": "undo an edit (`u`)",
     }
     rows = [
-        [text, *(_cell(figures, f"editing/{size}/{key}, {unit}") for unit in ("CPU ms", "ms") for size in EDITED)]
+        [text, *(figures.cell(f"editing/{size}/{key}, {unit}") for unit in ("CPU ms", "ms") for size in EDITED)]
         for key, text in keys.items()
     ]  # fmt: skip
     titles = (
@@ -311,7 +319,7 @@ def editor_table(figures: Figures) -> str:
         for what in ("CPU time, ms", "until the picture, ms")
         for size in EDITED
     )
-    return _table(_known_rows(rows), ["key", *titles])
+    return markdown_table(_known_rows(rows), ["key", *titles])
 
 
 def cockpit_table(figures: Figures) -> str:
@@ -324,14 +332,16 @@ def cockpit_table(figures: Figures) -> str:
         "200/rest": "graph of 200 processors at rest",
     }
     rows = [
-        [text, *(_cell(figures, f"cockpit/{name}/{unit}") for unit in ("CPU %", "B/s"))]
+        [text, *(figures.cell(f"cockpit/{name}/{unit}") for unit in ("CPU %", "B/s"))]
         for name, text in watched.items()
     ]
-    times = [_cell(figures, f"cockpit/200/key/{what} ms") for what in ("median", "p95", "CPU")]
+    times = [figures.cell(f"cockpit/200/key/{what} ms") for what in ("median", "p95", "CPU")]
     titles = ["until the picture, median, ms", "95th percentile, ms", "CPU time, ms"]
     tables = (
-        _table(_known_rows(rows), ["view", "CPU, % of a core", "bytes/s"]),
-        _table(_known_rows([["arrow in a graph of 200 processors", *times]]), ["key", *titles]),
+        markdown_table(_known_rows(rows), ["view", "CPU, % of a core", "bytes/s"]),
+        markdown_table(
+            _known_rows([["arrow in a graph of 200 processors", *times]]), ["key", *titles]
+        ),
     )
     return "\n\n".join(table for table in tables if table)
 
@@ -359,7 +369,7 @@ def _growth_table(figures: Figures, what: str) -> str:
         [
             f"{LARGE.get(item, f'`{item}`')}, s",
             *(
-                _cell(figures, f"large/{name}/{what}/{size}/{item}")
+                figures.cell(f"large/{name}/{what}/{size}/{item}")
                 for name in databases
                 for size in found[name]
             ),
@@ -367,16 +377,16 @@ def _growth_table(figures: Figures, what: str) -> str:
         for item in measures
     ]
     titles = [f"{name}, {size:,} {what}" for name in databases for size in found[name]]
-    return _table(rows, ["duration", *titles])
+    return markdown_table(rows, ["duration", *titles])
 
 
 def causes(figures: Figures) -> str:
     """The hits, the false alarms and the time of `errors explain`."""
     rows = [
-        [what.replace("/", ": ", 1), _cell(figures, f"causes/{what}")]
+        [what.replace("/", ": ", 1), figures.cell(f"causes/{what}")]
         for what in figures.below("causes/")
     ]
-    return _table(rows, ["`flowctl errors explain`", "value"])
+    return markdown_table(rows, ["`flowctl errors explain`", "value"])
 
 
 def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str] = str) -> str:
@@ -384,38 +394,38 @@ def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str]
     names = (EMBEDDED, OURS)
     measures = dict.fromkeys(what for name in names for what in figures.below(f"{part}/{name}/"))
     rows = [
-        [label(what), *(_cell(figures, f"{part}/{name}/{what}") for name in names)]
+        [label(what), *(figures.cell(f"{part}/{name}/{what}") for name in names)]
         for what in measures
     ]
-    return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
+    return markdown_table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
 
 
 def celery(figures: Figures) -> str:
     """The same Celery application on flowctl and on Celery's workers."""
     measures = dict.fromkeys(("calls a second", *figures.below(f"celery/{OURS}/")))
     rows = [
-        [name, *(_cell(figures, f"celery/{name}/{what}") for what in measures)]
+        [name, *(figures.cell(f"celery/{name}/{what}") for what in measures)]
         for name in (OURS, CELERY, CELERY_REDIS)
     ]
-    return _table(rows, ["two processes", *measures])
+    return markdown_table(rows, ["two processes", *measures])
 
 
 def releases(figures: Figures) -> str:
     """The verdicts on canaries."""
     rows = [
-        [*what.split("/", 1), _cell(figures, f"releases/{what}")]
+        [*what.split("/", 1), figures.cell(f"releases/{what}")]
         for what in figures.below("releases/")
     ]
-    return _table(rows, ["new version", "what is measured", "value"])
+    return markdown_table(rows, ["new version", "what is measured", "value"])
 
 
 def workers(figures: Figures) -> str:
     """The connections and the load of many workers."""
     rows = [
-        [what.replace("/", ": ", 1), _cell(figures, f"workers/{what}")]
+        [what.replace("/", ": ", 1), figures.cell(f"workers/{what}")]
         for what in figures.below("workers/")
     ]
-    return _table(rows, ["`max_connections = 100`, no pooler", "RabbitMQ + Postgres"])
+    return markdown_table(rows, ["`max_connections = 100`, no pooler", "RabbitMQ + Postgres"])
 
 
 def partitions(figures: Figures) -> str:
@@ -425,51 +435,60 @@ def partitions(figures: Figures) -> str:
         "start beside 100,000 held, ms", "start behind a burst, s",
     ]  # fmt: skip
     rows = [
-        [who, *(_cell(figures, f"partitions/{who}/{what}") for what in columns)]
+        [who, *(figures.cell(f"partitions/{who}/{what}") for what in columns)]
         for who in dict.fromkeys(name.partition("/")[0] for name in figures.below("partitions/"))
     ]
-    return _table(rows, ["10,000 partitions, concurrency 1", *columns])
+    return markdown_table(rows, ["10,000 partitions, concurrency 1", *columns])
 
 
 def batches(figures: Figures) -> str:
     """The rate of a function with batches, by who calls it."""
     rows = [
-        [who.partition("/")[0], _cell(figures, f"batches/{who}")]
-        for who in figures.below("batches/")
+        [who.partition("/")[0], figures.cell(f"batches/{who}")] for who in figures.below("batches/")
     ]
-    return _table(rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"])
+    return markdown_table(
+        rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"]
+    )
 
 
 def large_values(figures: Figures) -> str:
     """The time of 1 GB from one step to the next, by store or system."""
     columns = ["time, s", "written and read directly, s", "worker, MB"]
     names = [name.rpartition("/")[0] for name in figures.below("values/") if "/time, s" in name]
-    rows = [[name, *(_cell(figures, f"values/{name}/{c}") for c in columns)] for name in names]
-    return _table(rows, ["1 GB between two steps", *columns])
+    rows = [[name, *(figures.cell(f"values/{name}/{c}") for c in columns)] for name in names]
+    return markdown_table(rows, ["1 GB between two steps", *columns])
 
 
 def waiting(figures: Figures) -> str:
     """Time, memory and processes of calls that only wait, by system."""
     columns = ["time, s", "memory, MB", "processes"]
     names = [name.rpartition("/")[0] for name in figures.below("waiting/") if "/time, s" in name]
-    rows = [[name, *(_cell(figures, f"waiting/{name}/{c}") for c in columns)] for name in names]
-    return _table(rows, ["2,000 calls of 0.5 s, 500 at once", *columns])
+    rows = [[name, *(figures.cell(f"waiting/{name}/{c}") for c in columns)] for name in names]
+    return markdown_table(rows, ["2,000 calls of 0.5 s, 500 at once", *columns])
 
 
 def payloads(figures: Figures) -> str:
     """Round trips by the size of the value."""
-    return by_pair(figures, "payloads", "round trip, ms", lambda size: f"{int(size):,} bytes")
+    large = {name: value for name, value in figures.values.items() if _is_large_payload(name)}
+    return by_pair(
+        Figures(large, {}), "payloads", "round trip, ms", lambda size: f"{int(size):,} bytes"
+    )
+
+
+def _is_large_payload(name: str) -> bool:
+    """Return whether the size matters; smaller values take as long as the round trip of the headline."""
+    return name.startswith("payloads/") and int(name.rpartition("/")[2]) >= 100_000
 
 
 def endurance(figures: Figures) -> str:
     """The memory of scheduler and worker by the number of calls so far."""
     counts = list(series(figures, "endurance/schedulerd/"))
     rows = [
-        [who, *(_cell(figures, f"endurance/{who}/{calls}") for calls in counts)]
+        [who, *(figures.cell(f"endurance/{who}/{calls}") for calls in counts)]
         for who in ("schedulerd", "worker")
     ]
     titles = (f"{calls / 1e6:g}" for calls in counts)
-    return _table(_known_rows(rows), ["resident MB after millions of calls", *titles])
+    return markdown_table(_known_rows(rows), ["resident MB after millions of calls", *titles])
 
 
 def planner(figures: Figures) -> str:
@@ -478,8 +497,10 @@ def planner(figures: Figures) -> str:
         "plan, `balanced`": "BALANCED/plan", "plan, `efficient`": "EFFICIENT/plan",
         "store in SQLite": "SQLite/commit", "store in Postgres": "Postgres/commit",
     }  # fmt: skip
-    cells = [_cell(figures, f"planner/{what}, s") for what in measures.values()]
-    return _table(_known_rows([["10,000 deployments on 1,000 agents, s", *cells]]), ["", *measures])
+    cells = [figures.cell(f"planner/{what}, s") for what in measures.values()]
+    return markdown_table(
+        _known_rows([["10,000 deployments on 1,000 agents, s", *cells]]), ["", *measures]
+    )
 
 
 def containers(figures: Figures) -> str:
@@ -488,14 +509,11 @@ def containers(figures: Figures) -> str:
     rows = [
         [
             text,
-            *(
-                _cell(figures, f"containers/{what.format(place)}")
-                for place in ("host", "container")
-            ),
+            *(figures.cell(f"containers/{what.format(place)}") for place in ("host", "container")),
         ]
         for text, what in measures.items()
     ]
-    return _table(
+    return markdown_table(
         _known_rows(rows), ["what is measured", "on the host", "in a container, local image"]
     )
 
@@ -506,17 +524,5 @@ def _backlog_text(figure: str) -> str:
     return figure
 
 
-def _cell(figures: Figures, name: str) -> str:
-    value = figures.get(name)
-    return UNKNOWN if value is None else format_figure(value)
-
-
 def _known_rows(rows: Sequence[list[str]]) -> list[list[str]]:
     return [row for row in rows if any(cell != UNKNOWN for cell in row[1:])]
-
-
-def _table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> str:
-    """Return nothing at all where nothing was measured."""
-    if not rows:
-        return ""
-    return tabulate(rows, headers, tablefmt="github", disable_numparse=True)

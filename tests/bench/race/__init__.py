@@ -4,5 +4,6 @@
 - `on_*.py` are programs for the peers, each in an environment of its own (`peers.py` makes them)
 - `marks.py` reads what the functions noted; from that, and not from what a system says of itself,
   come all rates
-- `flow.py` drives flowctl, `peers.py` the others, `course.py` lays out the race and its table
+- `flow.py` drives flowctl, `peers.py` the others, `steady.py` puts either under steady load
+- `headline.py` measures the table of the README, and `course.py` all other comparisons
 """

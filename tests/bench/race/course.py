@@ -34,12 +34,13 @@ from tests.bench.names import (
 from tests.bench.options import Options
 from tests.bench.race.flow import WORKERS, FlowSystem
 from tests.bench.race.marks import Marks, Nap, idle, makespan
-from tests.bench.race.peers import OFFLINE, PACKAGES, MemoryPeer, Peer, python
+from tests.bench.race.peers import OFFLINE, MemoryPeer, Peer, python
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
 
 Acts = Mapping[str, Callable[[], Found]]
+PROGRAMS = ("celery", "dramatiq", "dbos", "taskiq", "huey", "dask", "ray")
 TRIPS = 300
 NAPS = 240
 """Calls for fairness: about a minute of work for four, so that the last long one does not decide."""
@@ -82,10 +83,10 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
                 part(course)
 
 
-def install_peers(notes: Notes) -> list[str]:
+def install_peers(notes: Notes, programs: Sequence[str] = PROGRAMS) -> list[str]:
     """Install the programs of the peers, and return those that can run."""
     found = []
-    for program in PACKAGES:
+    for program in programs:
         try:
             python(program)
         except (OSError, subprocess.SubprocessError) as error:

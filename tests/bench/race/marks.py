@@ -26,6 +26,10 @@ class Marks:
         """Forget what was noted."""
         self.path.open("wb").close()
 
+    def count(self) -> int:
+        """Return how many calls have noted their moment."""
+        return self.path.stat().st_size // 8
+
     def await_(self, count: int, width: int = 8, timeout: float = 300.0) -> None:
         """Wait until so many calls noted something."""
         until(

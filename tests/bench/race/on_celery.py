@@ -10,6 +10,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pacing
 import work
 from celery import Celery, chain, chord
 from kombu import Queue
@@ -46,6 +47,10 @@ mark, first, second, through, nap, total, more = (
 def send(count):
     for number in range(int(count)):
         mark.delay(number)
+
+
+def paced(count):
+    pacing.send_paced(mark.delay, count)
 
 
 def send_in_threads(count):
@@ -101,5 +106,5 @@ def deep(count):
 
 
 if __name__ == "__main__":
-    VERBS = (send, send_in_threads, flows, naps, trips, wide, chords, deep)
+    VERBS = (send, paced, send_in_threads, flows, naps, trips, wide, chords, deep)
     {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])

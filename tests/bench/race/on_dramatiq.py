@@ -10,6 +10,7 @@ import sys
 import time
 
 import dramatiq
+import pacing
 import work
 from dramatiq.brokers.rabbitmq import RabbitmqBroker
 from dramatiq.results import Results
@@ -35,6 +36,10 @@ def send(count):
         mark.send(number)
 
 
+def paced(count):
+    pacing.send_paced(mark.send, count)
+
+
 def flows(count):
     for number in range(int(count)):
         dramatiq.pipeline([first.message(number), second.message()]).run()
@@ -55,6 +60,6 @@ def trips(count):
 
 
 if __name__ == "__main__":
-    VERBS = (send, flows, naps, trips)
+    VERBS = (send, paced, flows, naps, trips)
     {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])
     broker.close()  # without confirms, the last messages could be lost with the connection

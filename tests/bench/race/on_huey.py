@@ -9,6 +9,7 @@ import os
 import sys
 import time
 
+import pacing
 import work
 from huey import RedisHuey, chord
 from huey.signals import SIGNAL_INTERRUPTED
@@ -29,6 +30,10 @@ def on_interrupted(_signal, task, *_):
 def send(count):
     for number in range(count):
         mark(number)
+
+
+def paced(count):
+    pacing.send_paced(mark, count)
 
 
 def flows(count):
@@ -66,4 +71,4 @@ def time_canvas(result, count):
 
 if __name__ == "__main__":
     verb, number = sys.argv[1:]
-    {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](int(number))
+    {item.__name__: item for item in (send, paced, flows, trips, wide, deep)}[verb](int(number))

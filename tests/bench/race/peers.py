@@ -12,7 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import psutil
+
 from tests.bench.race.marks import WIDE, Marks, Nap, flows, rate, time_to_join
+from tests.bench.race.steady import SteadyLoad
 from tests.environments import environment
 
 HERE = Path(__file__).parent
@@ -27,6 +30,8 @@ PACKAGES = {
         "taskiq-redis==1.2.*",
     ),
     "huey": ("huey==3.5.*", "redis==8.*"),
+    "pgqueuer": ("pgqueuer[asyncpg]==1.6.*",),
+    "queue": ("pika==1.*",),
     "dask": ("distributed==2026.11.*",),
     "ray": ("ray==2.61.*",),
 }
@@ -64,6 +69,24 @@ class Peer:
     def has_results(self) -> bool:
         """Whether one can wait for a call."""
         return bool(self.results)
+
+    def install(self) -> None:
+        """Create its tables, unless it does so itself."""
+        if self.program == "pgqueuer":
+            self._run("on_pgqueuer.py", "install")
+
+    def measure_steady_load(self, servers: Sequence[str]) -> dict[str, float]:
+        """Return the figures of one worker process under steady load."""
+        (words,) = self._servers(1, "w")
+        self.marks.clear()
+        with self._start(words) as pid:
+            worker = psutil.Process(pid)
+            self._drive("send", "1")
+            self.marks.await_(1, timeout=60)
+            load = SteadyLoad(
+                self._drive, self.marks, lambda: [worker, *worker.children(recursive=True)], servers
+            )
+            return load.measure()
 
     def rate(self, count: int, processes: int = 1) -> float:
         """Return no-op calls a second, all queued before the first runs."""
@@ -140,7 +163,7 @@ class Peer:
             yield
 
     @contextmanager
-    def _start(self, words: Sequence[str]) -> Iterator[None]:
+    def _start(self, words: Sequence[str]) -> Iterator[int]:
         with self.marks.path.with_suffix(".log").open("ab") as log:
             process = subprocess.Popen(
                 [python(self.program), *words],
@@ -148,7 +171,7 @@ class Peer:
                 start_new_session=True,
             )  # fmt: skip
         try:
-            yield
+            yield process.pid
         finally:
             process.terminate()
             try:
@@ -176,7 +199,8 @@ class Peer:
                 options = ["-k", "process", "-w", count, "-g", "TERM", "--quiet"]
                 return [["-m", "huey.bin.huey_consumer", "on_huey.huey", *options]]
             case _:
-                return [["on_dbos.py", "serve", f"{name}{number}"] for number in range(processes)]
+                serve = [f"on_{self.program}.py", "serve"]
+                return [[*serve, f"{name}{number}"] for number in range(processes)]
 
     def _env(self) -> dict[str, Any]:
         return {

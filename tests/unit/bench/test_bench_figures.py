@@ -28,6 +28,7 @@ def test_failed_measurement_keeps_the_others(
     assert collect(tmp_path / "notes") == Figures(
         {"race/ours/one": 3.0, "race/ours/p50": 2.0},
         {"race/ours/two": "TimeoutError: the worker did not come"},
+        {"race/ours/one": [1.0, 9.0, 3.0]},
     )
     assert "ours/two: FAILED" in capsys.readouterr().err
 
@@ -65,10 +66,23 @@ def test_documents_keep_their_prose_and_get_updated_tables() -> None:
 
 
 def test_the_headline_marks_the_best_system_of_each_figure() -> None:
-    figures = {f"race/{OURS}/one": 900.0, f"race/{HUEY}/one": 100.0}
-    figures |= {f"race/{OURS}/p50": 3.0, f"race/{HUEY}/p50": 2.0}
+    figures = {f"headline/{OURS}/one": 900.0, f"headline/{HUEY}/one": 100.0}
+    figures |= {f"headline/{OURS}/trip": 3.0, f"headline/{HUEY}/trip": 2.0}
     table = with_tables("<!-- bench: main -->\n<!-- end -->", sample_record(**figures))
-    assert re.findall(r"\*\*(.*?)\*\*", table) == ["900", "2"]
+    assert re.findall(r"\*\*(.*?)\*\*", table) == ["2", "900"]
+
+
+def test_the_spread_is_half_the_range_of_the_rounds() -> None:
+    name = f"headline/{OURS}/one"
+    record = sample_record(**{name: 1000.0}) | {"samples": {name: [900.0, 1000.0, 1300.0]}}
+    assert "**1,000** ±20%" in with_tables("<!-- bench: spread -->\n<!-- end -->", record)
+
+
+def test_a_speedup_is_above_one_for_a_higher_rate_and_for_a_shorter_time() -> None:
+    figures = {f"race/{OURS}/one": 900.0, f"race/{CELERY}/one": 100.0}
+    figures |= {f"race/{OURS}/p50": 4.0, f"race/{CELERY}/p50": 2.0}
+    table = with_tables("<!-- bench: further -->\n<!-- end -->", sample_record(**figures))
+    assert f"| {CELERY} | 0.5 | 9 | - |" in re.sub(" +", " ", table)
 
 
 def test_missed_goal_needs_an_explanation() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.bench.comparison import SYSTEMS
 from tests.bench.figures import Notes, collect
 from tests.bench.names import GUARANTEES
 from tests.bench.race import course
@@ -17,10 +18,10 @@ from tests.bench.tables import RACERS
 
 
 def test_each_system_has_a_row_and_its_guarantees() -> None:
-    assert sorted(RACERS) == sorted(GUARANTEES)
+    assert sorted({*RACERS, *SYSTEMS}) == sorted(GUARANTEES)
 
 
-@pytest.mark.parametrize("program", PACKAGES)
+@pytest.mark.parametrize("program", [name for name in PACKAGES if name != "queue"])
 def test_the_documentation_names_the_version(program: str) -> None:
     pinned = re.search(r"==([\d.]+)\.\*", PACKAGES[program][0])
     assert pinned
@@ -37,5 +38,5 @@ def test_a_system_that_cannot_be_installed_is_reported_and_left_out(
 
     monkeypatch.setattr(course, "python", python)
     notes = Notes(tmp_path / "notes", "race")
-    assert course.install_peers(notes) == [program for program in PACKAGES if program != "dbos"]
+    assert course.install_peers(notes, ["celery", "dbos", "huey"]) == ["celery", "huey"]
     assert list(collect(tmp_path / "notes").failures) == ["race/dbos"]
