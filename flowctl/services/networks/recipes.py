@@ -143,7 +143,7 @@ def _complete(text: str, source: str, folder: Path, applied: FindApplied | None)
 
 def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
     """Return a recipe with what the import of its applications has shown."""
-    warnings = list(dict.fromkeys(discovery.warnings))
+    warnings = list(dict.fromkeys([*discovery.network.warnings, *discovery.warnings]))
     if any(processor.source.django for processor in recipe.spec.processors):
         warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
     return msgspec.structs.replace(
@@ -341,6 +341,7 @@ def plan(
     notes += renamed_queues.renaming_notes(changes, spec)
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
+        notes += renamed_queues.former_name_warnings(control, spec.name)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,

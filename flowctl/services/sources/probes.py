@@ -31,6 +31,8 @@ class Description(Struct, frozen=True, kw_only=True):
     """The tasks of an application."""
 
     network: str = ""
+    is_chosen: bool = False
+    """Whether its settings name that network; otherwise the name is its own."""
     default: str = ""
     """The processor of its default queue."""
     concurrency: int = 0
@@ -57,6 +59,8 @@ class Report(Struct, frozen=True, kw_only=True):
     modules: list[str] = []
     distributions: list[str] = []
     """The installed packages that the code of the project imports itself."""
+    versions: dict[str, str] = {}
+    """The version of each installed package."""
     opened: list[str] = []
     databases: list[str] = []
     """Files of SQLite."""

@@ -10,16 +10,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from flowctl.clock import boot_id
 from flowctl.errors import RecipeError, Refused
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, python_flows
+from flowctl.services.networks import applying, python_flows, renaming
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
+from tests import stores
 from tests.projects import write
 from tests.stores import beat
 
@@ -206,3 +208,88 @@ def test_the_plan_of_an_upload_names_the_settings_that_point_into_the_copy(
         "DATABASE_URL (shop.db)",
         "reports (reports)",
     ]
+
+
+def planned(control: Control, selected: str = "") -> Plan:
+    chosen = replace(control, settings=replace(control.settings, network=selected))
+    (plan,) = applying.plan(chosen, python_flows.read("--celery shop", control=chosen))
+    return plan
+
+
+def test_it_is_applied_to_the_network_that_its_senders_use(
+    control: Control, found: dict[str, Any]
+) -> None:
+    apply(control)
+    staging = planned(control, "staging")
+    assert staging.recipe.spec.name == "staging"
+    assert warning(staging, "network shop also runs shop")
+    found["description"] = structs.replace(TASKS, network="test", is_chosen=True)
+    assert warning(planned(control, "staging"), "to network test, not to the selected staging")
+
+
+def test_it_does_not_replace_a_selected_network_of_other_code(
+    control: Control, found: dict[str, Any]
+) -> None:
+    stores.apply(control.store, structs.replace(stores.shop(), name="reports"))
+    assert planned(control, "reports").recipe.spec.name == "shop"
+
+
+def test_it_follows_its_renamed_network_and_a_recipe_is_warned(
+    control: Control, found: dict[str, Any]
+) -> None:
+    apply(control)
+    renaming.rename_network(control, "shop", "store")
+    plan = planned(control)
+    assert (plan.recipe.spec.name, plan.changes.is_empty) == ("store", True)
+    (plan,) = applying.plan(control, python_flows.read("r.yaml", control=control))
+    assert warning(plan, "network shop was renamed to store: this adds a second network")
+
+
+def test_versions_that_differ_from_the_pins_are_named(
+    control: Control, found: dict[str, Any]
+) -> None:
+    Path("requirements.txt").write_text("celery\nsix==1.16.0\n")
+    found["versions"] = {"celery": "5.7.0", "Six": "1.17.0"}
+    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(
+        apply(control)[1], "installed here"
+    )
+
+
+def with_task(network: str, task: str) -> Description:
+    sockets = {"other-tasks": {"task": "other-tasks"}, "task": {"task": task}}
+    return structs.replace(TASKS, network=network, processors={"celery": {"sockets": sockets}})
+
+
+def test_another_project_with_the_same_module_is_not_replaced(
+    control: Control, found: dict[str, Any]
+) -> None:
+    found["description"] = with_task("billing", "billing.invoice")
+    applying.carry_out(control, [planned(control)])
+    found["description"] = with_task("shop", "shop.mail")
+    plan = planned(control, "billing")
+    assert plan.recipe.spec.name == "shop"
+    assert not [text for text in plan.warnings if "fire in both" in text]
+    applying.carry_out(control, [plan])
+    found["description"] = with_task("shop", "reports.render")
+    assert warning(planned(control), "lacks at least half of the tasks of network shop")
+    with pytest.raises((Refused, RecipeError), match="billing and shop both have other tasks"):
+        planned(control, "billing")
+
+
+def test_the_network_in_the_settings_of_django_also_gets_celery(
+    control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sockets = {"other-tasks": {"task": "other-tasks"}}
+    django = Description(
+        network="staging",
+        is_chosen=True,
+        default="default",
+        processors={"default": {"sockets": sockets}},
+    )
+
+    def probe(source, *_):
+        return Report(**found | {"description": django if source.django else TASKS})
+
+    monkeypatch.setattr(applications, "probe", probe)
+    (recipe,) = python_flows.read("--celery shop --django shop.settings", control=control)
+    assert recipe.spec.name == "staging"
