@@ -18,6 +18,8 @@ from urllib.parse import unquote, urlsplit
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.collected import Table
 
+BEST_MATCH = "--index-strategy=unsafe-best-match"
+"""The only strategy of pip, as an option of uv."""
 PYPI = "https://pypi.org/simple"
 _CONNECTION = {
     "cert": ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"),
@@ -126,7 +128,7 @@ class IndexSettings:
             own = self._variables.get("UV_EXTRA_INDEX_URL")
             variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [own, *extras]))
         if extras and not self._uv_extras():
-            options.append("--index-strategy=unsafe-best-match")  # the only strategy of pip
+            options.append(BEST_MATCH)
         return options, variables
 
     def for_own_indexes(self, index: str, extras: Sequence[str]) -> dict[str, str]:

@@ -53,7 +53,7 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
         if project.needs_tool:
             installation.run()
         if packages.requirements:
-            _install_requirements(tools, packages, work)
+            installation.add(_requirement_arguments(packages, work))
     except BuildFailed as error:
         message = with_indexes(error.message, installation.origins, indexes)
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
@@ -81,21 +81,14 @@ def _mask_origins(site: Path, log: BuildLog) -> None:
             file.write_text(json.dumps(origin | {"url": url}))
 
 
-def _install_requirements(tools: Installers, packages: Packages, work: Path) -> None:
+def _requirement_arguments(packages: Packages, work: Path) -> list[str]:
+    """Write the `requirements` of a processor into a file, and return the arguments that install them."""
     lines = packages.requirements
     file = work / "requirements.txt"
     file.write_text("".join(f"{packages.variables.renamed(line)}\n" for line in lines), "utf-8")
     options = ["--require-hashes"] if any("--hash=" in line for line in lines) else []
-    found = packages.project.found
-    index = packages.variables.expanded(found.index)
-    extras = [packages.variables.expanded(url) for url in found.extra_indexes]
-    uses_uv = index or extras or tools.prefers_uv
     # From its cache, uv would take the wheel of a local package as it was before an edit.
-    for local in filter(None, map(local_package, lines)) if uses_uv else ():
+    for local in filter(None, map(local_package, lines)):
         name = local.before.partition("@")[0].partition("[")[0].strip()
         options.append(f"--refresh-package={name}" if name else "--refresh")
-    arguments = [*dict.fromkeys(options), "-r", str(file)]
-    if index or extras:
-        tools.uv_install(arguments, index=index, extra_indexes=extras)
-    else:
-        tools.install(arguments)
+    return [*dict.fromkeys(options), "-r", str(file)]

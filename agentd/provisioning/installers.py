@@ -18,7 +18,7 @@ from functools import cached_property
 from pathlib import Path
 
 from agentd.provisioning.builds import BuildLog, build_once, tool_environment
-from agentd.provisioning.index_settings import IndexSettings
+from agentd.provisioning.index_settings import BEST_MATCH, IndexSettings
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
@@ -137,9 +137,14 @@ class Installers:
     ) -> None:
         """Install with `uv pip`, from the indexes that the requirements name, and then those of pip."""
         options, variables = self.settings.for_uv_pip()
-        variables |= self.settings.for_own_indexes(index, extra_indexes)
-        command = [self.uv, *_UV_INSTALL, "--python", self.python, *options]
-        self.run([*command, *arguments], INSTALLING, variables, cwd)
+        if own := self.settings.for_own_indexes(index, extra_indexes):
+            options = [option for option in options if option != BEST_MATCH]
+        self.run_uv_pip([*options, *arguments], variables | own, cwd)
+
+    def run_uv_pip(self, arguments: Sequence[str], variables: Mapping[str, str], cwd: Path) -> None:
+        """Install with `uv pip`, which gets no setting of pip apart from these variables."""
+        command = [self.uv, *_UV_INSTALL, "--python", self.python, *arguments]
+        self.run(command, INSTALLING, variables, cwd)
 
     @cached_property
     def uv(self) -> str:

@@ -114,7 +114,7 @@ class CodePackages:
                 self._log.write(line)
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
-        if project.needs_tool or found.imported:
+        if project.needs_tool or found.imported or (own and found.uv_folder):
             inputs.append(self._digest(project))
         inputs += variables.identity()
         owner = self._network if variables.has_login else ""

@@ -20,7 +20,7 @@ from agentd.provisioning.index_settings import default_index, is_pypi
 from agentd.provisioning.installers import INSTALLING, Installers
 from agentd.provisioning.sources import inside
 from flowctl.errors import BuildFailed
-from flowctl.recipe.dependencies import pyproject
+from flowctl.recipe.dependencies import project_indexes, pyproject
 from flowctl.recipe.dependencies.collected import (
     OWN_NAMES,
     Dependencies,
@@ -78,7 +78,7 @@ class ProjectInstallation:
 
     def run(self) -> None:
         """Install the packages, except those that are imported from the checkout."""
-        shutil.copytree(self._project.checkout, self._copy, symlinks=True)
+        self._make_copy()
         if self._found.tool is Tool.UV:
             self._with_uv()
         elif self._found.tool is Tool.POETRY:
@@ -88,6 +88,35 @@ class ProjectInstallation:
         else:
             self._with_requirements()
         self._build_own_extensions()
+
+    def add(self, arguments: Sequence[str]) -> None:
+        """Install further requirements from where the project gets its own packages."""
+        found = self._found
+        has_indexes = bool(found.index or found.extra_indexes)
+        if found.uv_folder or (has_indexes and self._uses_uv()):
+            self._make_copy()
+            self._uv_install(arguments, self._copy)
+        elif has_indexes:
+            indexes = [f"--index-url={found.index}"] if found.index else []
+            indexes += [f"--extra-index-url={url}" for url in found.extra_indexes]
+            # In a file, so that no login appears among the arguments of a process.
+            file = self._write("indexes.txt", list(map(self._variables.renamed, indexes)))
+            self._tools.pip_install(["-r", file, *_without_refresh(arguments)])
+        elif self._tools.prefers_uv:
+            self._tools.uv_install(arguments)
+        else:
+            self._tools.pip_install(_without_refresh(arguments))
+
+    def _make_copy(self) -> None:
+        if not self._copy.exists():
+            shutil.copytree(self._project.checkout, self._copy, symlinks=True)
+
+    def _uses_uv(self) -> bool:
+        """Return whether uv, and not pip, installs the lists of packages of this project."""
+        found, tools = self._found, self._tools
+        is_faster = found.tool is Tool.ANY and tools.prefers_uv
+        is_of_host = tools.requires_uv and not found.index
+        return is_faster or is_of_host or found.tool not in (Tool.PIP, Tool.ANY)
 
     def _with_uv(self) -> None:
         tools, top = self._tools, self._path(self._found.top)
@@ -111,18 +140,14 @@ class ProjectInstallation:
         file = pyproject.file_in(found.top)
         config = posixpath.normpath(f"{found.top}/uv.toml")
 
-        def allow(settings: dict[str, Any]) -> None:
-            settings.pop("required-version", None)  # hosts have one uv for all projects
-            settings.pop("managed", None)
-
         def change(table: dict[str, Any]) -> None:
-            allow(table.get("tool", {}).get("uv", {}))
+            _allow(table.get("tool", {}).get("uv", {}))
             if not found.is_locked:
                 settings = table.setdefault("tool", {}).setdefault("uv", {})
                 settings.setdefault("exclude-dependencies", []).extend(sorted(found.skipped))
 
         self._edit(file, change)
-        self._edit(config, allow)
+        self._edit(config, _allow)
         variables = {**host.connection(), "UV_PROJECT_ENVIRONMENT": str(self._tools.folder)}
         own = found.table(config) or dig(found.table(file), "tool", "uv")
         if host.mirror and not (default_index(own) or host.has_uv_project_index):
@@ -234,9 +259,7 @@ class ProjectInstallation:
         """Install the lines with hashes, and then the others: pip refuses to mix them."""
         found, tools = self._found, self._tools
         lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
-        is_faster = found.tool is Tool.ANY and tools.prefers_uv
-        is_of_host = tools.requires_uv and not found.index
-        is_uv = is_faster or found.tool is Tool.UV_PIP or is_of_host
+        is_uv = self._uses_uv()
         install = self._uv_install if is_uv else tools.pip_install
         if lines and found.tool is Tool.PIP:
             tools.add_seed_packages()
@@ -248,9 +271,26 @@ class ProjectInstallation:
             install([*options, "-r", str(self._path(main))], self._copy)
 
     def _uv_install(self, arguments: Sequence[str], cwd: Path) -> None:
+        if self._found.uv_folder:
+            self._install_by_settings(arguments)
+            return
         index = self._variables.expanded(self._found.index)
         extras = [self._variables.expanded(url) for url in self._found.extra_indexes]
         self._tools.uv_install(arguments, cwd, index=index, extra_indexes=extras)
+
+    def _install_by_settings(self, arguments: Sequence[str]) -> None:
+        """Let `uv pip` read the settings of the project; as for its lock files, the host only replaces PyPI."""
+        found, host = self._found, self._tools.settings
+        folder = found.uv_folder
+        self._edit(pyproject.file_in(folder), lambda table: _allow(dig(table, "tool", "uv")))
+        self._edit(posixpath.normpath(f"{folder}/uv.toml"), _allow)
+        variables = host.connection()
+        places = project_indexes.uv_places(found, folder)
+        if found.index:
+            variables["UV_DEFAULT_INDEX"] = self._variables.expanded(found.index)
+        elif host.mirror and not (default_index(places) or host.has_uv_project_index):
+            variables["UV_DEFAULT_INDEX"] = host.mirror
+        self._tools.run_uv_pip(arguments, variables, self._path(folder))
 
     def _write_requirements(self, file: str, *, has_hash: bool) -> None:
         """Write a requirements file with the requirements of one kind, each at its line number."""
@@ -313,6 +353,17 @@ class ProjectInstallation:
         change(table)
         if table != self._found.table(file):
             self._path(file).write_text(tomlkit.dumps(table), "utf-8")
+
+
+def _allow(settings: dict[str, Any]) -> None:
+    """Remove the settings of uv that would keep a host from installing."""
+    settings.pop("required-version", None)  # hosts have one uv for all projects
+    settings.pop("managed", None)
+
+
+def _without_refresh(arguments: Sequence[str]) -> list[str]:
+    """Return the arguments for pip, which builds local packages anew in any case."""
+    return [word for word in arguments if not word.startswith("--refresh")]
 
 
 def _indexes(selected: dict[str, Table]) -> dict[str, str]:

@@ -95,9 +95,11 @@ class Dependencies:
     addresses: list[str] = field(default_factory=list)
     """The indexes, repositories and remote files that they name."""
     index: str = ""
-    """The index with which requirements files, or the settings of the project, replace PyPI."""
+    """The index with which requirements files replace PyPI."""
     extra_indexes: list[str] = field(default_factory=list)
-    """Their further indexes."""
+    """Their further indexes, or the primary sources of Poetry."""
+    uv_folder: str = ""
+    """The folder whose settings of uv name indexes; `uv pip` then runs there."""
     locked: dict[str, list[str]] = field(default_factory=dict)
     """The versions in the lock file of the packages that may be needed."""
     skipped: set[str] = field(default_factory=lambda: set(OWN_NAMES))

@@ -46,7 +46,7 @@ def inspect(found: Dependencies, extras: Sequence[str], groups: Sequence[str]) -
     """Add what the project of `found` names."""
     if found.tool is Tool.UV:
         found.top = _workspace(found, found.project)
-        found.addresses += _addresses(found.table(posixpath.normpath(f"{found.top}/uv.toml")))
+        found.addresses += addresses(found.table(posixpath.normpath(f"{found.top}/uv.toml")))
     pyproject.add_folder(found, found.project)
     add_sources(found, found.project, extras, groups)
 
@@ -104,9 +104,9 @@ def _add_named(
     """Add the packages and addresses that one pyproject.toml names."""
     table = found.table(pyproject.file_in(folder))
     top = found.table(pyproject.file_in(_workspace(found, folder)))
-    found.addresses += _addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
-    found.addresses += _addresses([pyproject.standard_lists(table), pyproject.poetry_lists(table)])
-    found.addresses += _addresses(dig(table, "tool", "poetry", "source"))
+    found.addresses += addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
+    found.addresses += addresses([pyproject.standard_lists(table), pyproject.poetry_lists(table)])
+    found.addresses += addresses(dig(table, "tool", "poetry", "source"))
     if not pyproject.is_static(table):
         found.dynamic.append(folder)
     direct = {name: keys for name, _, keys in _sources(found, folder) if keys.keys() & _DIRECT}
@@ -139,15 +139,15 @@ def _workspace(found: Dependencies, folder: str) -> str:
     return folder
 
 
-def _addresses(value: object, key: str = "") -> Iterator[str]:
+def addresses(value: object, key: str = "") -> Iterator[str]:
     """Yield the URLs and foreign folders of packages in a value of TOML, except those of flowctl."""
     if isinstance(value, dict):
         for name, item in value.items():
             if name not in _PUBLISHING and not is_flowctl(name):
-                yield from _addresses(item, name)
+                yield from addresses(item, name)
     elif isinstance(value, list):
         for item in value:
-            yield from _addresses(item, key)
+            yield from addresses(item, key)
     elif isinstance(value, str) and key in _FOLDERS and is_outside(value):
         yield value
     elif isinstance(value, str) and not (is_flowctl(value) or ("@" in value and local_path(value))):

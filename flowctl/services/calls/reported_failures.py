@@ -17,6 +17,7 @@ from flowctl.model.calls.canvas import (
     Breakage,
     Pointer,
     place_id,
+    read_pointer,
     result_id,
 )
 from flowctl.model.calls.messages import INCOMPLETE, RESULT_PLUG, Message
@@ -32,7 +33,7 @@ from flowctl.services.networks import renamed_queues
 def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that a retry of these runs, each once, and the reports for which it runs none."""
     steps = {id_: list[Call]() for id_ in _detached_steps(control, calls)}
-    steps |= failed_steps(control, calls)
+    steps |= _retriable_steps(control, calls)
     causes = {cause.id: cause for call in calls for cause in steps.get(call.id, [call])}
     return list(causes.values()), [call for call in calls if steps.get(call.id) == []]
 
@@ -43,7 +44,7 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
     Raises:
         Refused: one of the calls is such a report.
     """
-    found = failed_steps(control, calls)
+    found = _retriable_steps(control, calls)
     if detached := _detached_steps(control, [call for call in calls if call.id not in found]):
         raise Refused(
             f"call {detached[0]} is a step of a canvas that has continued without it, or was removed",
@@ -111,6 +112,13 @@ def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[C
     return found
 
 
+def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
+    """Return the `failed_steps`, without those whose results an outer canvas no longer takes."""
+    found = failed_steps(control, calls)
+    omitted = _in_omitted_parts(control, [step.id for some in found.values() for step in some])
+    return {id_: [step for step in some if step.id not in omitted] for id_, some in found.items()}
+
+
 def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
     """Return the failed steps for which no canvas waits: a retry would skip the later steps, and follow plugs."""
     traffic = control.store.traffic
@@ -122,7 +130,31 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
     branches = {place_id(one.id, (index,)) for one in parents for index in range(one.outputs)}
     steps = [call.id for call in started if call.parent in patterns or call.id in branches]
     awaited = {breakage.cause for breakage in traffic.retries.breakages(causes=steps)}
-    return [step for step in steps if step not in awaited]
+    omitted = _in_omitted_parts(control, [step for step in steps if step in awaited])
+    return [step for step in steps if step not in awaited or step in omitted]
+
+
+def _in_omitted_parts(control: Control, steps: Sequence[CallId]) -> set[CallId]:
+    """Return the steps whose failure has reached an outer canvas that has continued without it."""
+
+    def is_omitted(some: Sequence[CallId]) -> bool:
+        canvases = control.store.traffic.retries.find_reports((), some).values()
+        pointers = (read_pointer(canvas.outer) for canvas in canvases)
+        return any(pointer and pointer.keep for pointer in pointers)
+
+    if not (steps and is_omitted(steps)):
+        return set()
+    return {step for step in steps if is_omitted([step])}
+
+
+def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:
+    """Return the calls that have failed only with some of these steps, at all levels of their compositions."""
+    retries = control.store.traffic.retries
+    ids = [step.id for step in steps]
+    breakages = retries.breakages(causes=[*ids, *retries.find_reports((), ids)])
+    canvases = sorted({breakage.pointer.canvas for breakage in breakages})
+    ended = control.store.traffic.calls.ended_calls(canvases)
+    return [call for call in ended if call.fails_with_step]
 
 
 def awaited_reports(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Message]]:

@@ -50,10 +50,13 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         replays.refuse_stranded([*stranded.values()])
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+    composing = reported_failures.composing_calls(control, calls)
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
-    _release_keys(control, [call for call in calls if call.id in kept])
+    left = reported_failures.failed_steps(control, composing)
+    given_up = [call for call in composing if not left.get(call.id)]
+    _release_keys(control, [*given_up, *(call for call in calls if call.id in kept)])
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from flowctl.errors import Refused
@@ -10,6 +11,7 @@ from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.sources.probes import Description
+from flowctl.text.formatting import first_of
 
 
 class NetworkChoice(NamedTuple):
@@ -19,20 +21,27 @@ class NetworkChoice(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
+class _Applied(NamedTuple):
+    tasks: set[str]
+    folders: set[tuple[Path, str]]
+
+
 def choose(control: Control, source: Source, found: Description) -> NetworkChoice:
     """Return the network that the settings of an application name, or the selected one, or that of its own name.
 
     A selected network that contains something else is never replaced. A renamed network keeps its application.
 
     Raises:
-        Refused: the selected network and that of its own name both have other applications.
+        Refused: the selected network may have another application, and the one of its own name exists.
     """
     existing = {network.name for network in control.store.flows.networks()}
-    applied = _applied_tasks(control, source)
+    applied = _applied(control, source)
     own = _tasks_of(found)
+    folder = _folder(source)
     # Many projects have the same module, such as `config.celery`, and share the tasks of libraries.
-    running = {name for name, tasks in applied.items() if 2 * len(tasks & own) > len(tasks)}
-    running |= {name for name, tasks in applied.items() if not tasks}
+    certain = {name for name, it in applied.items() if it.tasks <= own or folder in it.folders}
+    running = {name for name, it in applied.items() if 2 * len(it.tasks & own) > len(it.tasks)}
+    running |= certain
     history = control.store.renaming.history()
 
     def present(name: str) -> str:
@@ -42,12 +51,13 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
     chosen = present(found.network)
     selected = control.settings.network and present(control.settings.network)
     if selected and selected != chosen and not found.is_chosen:
-        if selected in running or selected not in existing:
+        if selected in certain or selected not in existing:
             chosen = selected
-        elif {selected, chosen} <= applied.keys() - running:
+        elif selected in applied and chosen in existing:
+            lost = first_of(sorted(applied[selected].tasks - own))
             raise Refused(
-                f"the networks {selected} and {chosen} both have other tasks than {source.application}",
-                remedy="name its network in the settings of the application, or apply a recipe",
+                f"the selected network {selected} may be another application: {source.application} lacks {lost}",
+                remedy=f"select {chosen}, or name {selected} in a recipe or in the settings of the application",
             )
     warnings = _warnings(source.application, chosen, selected, set(applied), running)
     return NetworkChoice(chosen, tuple(warnings))
@@ -64,16 +74,22 @@ def _warnings(
         yield f"network {min(running)} also runs {application}; schedules will fire in both"
 
 
-def _applied_tasks(control: Control, source: Source) -> dict[str, set[str]]:
-    """Return the tasks of each network that has an application of the same framework."""
-    tasks: dict[str, set[str]] = {}
+def _applied(control: Control, source: Source) -> dict[str, _Applied]:
+    """Return the networks that have an application of the same framework."""
+    found: dict[str, _Applied] = {}
     for processor in control.store.flows.processors():
         other = processor.spec.source
         if (source.celery and other.celery) or (source.django and other.django):
             sockets = control.store.flows.sockets(processor.network, processor.name)
-            names = {socket.spec.task for socket in sockets} - {OTHER_TASKS}
-            tasks.setdefault(processor.network, set()).update(names)
-    return tasks
+            known = found.setdefault(processor.network, _Applied(set(), set()))
+            known.tasks.update({socket.spec.task for socket in sockets} - {OTHER_TASKS})
+            known.folders.add(_folder(other))
+    return found
+
+
+def _folder(source: Source) -> tuple[Path, str]:
+    """Return the folder and the name of an application; one folder may have several."""
+    return Path(source.project, source.path), source.application
 
 
 def _tasks_of(found: Description) -> set[str]:

@@ -543,15 +543,22 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
     if call_filter.parent:
         where.append(SQL("parent <> ''"))
-    if call_filter.since:
-        where.append(CallRow.at >= call_filter.since)
-    if call_filter.until:
-        where.append(CallRow.at < call_filter.until)
+    where += _period(call_filter)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
     if call_filter.tags:
         return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]
+
+
+def _period(call_filter: CallFilter) -> list[Any]:
+    """Return the conditions for `since` and `until`; a failure counts from its end, which may come days later."""
+    is_failed = call_filter.status == (CallStatus.FAILED,)
+    time = CallRow.finished_at if is_failed else CallRow.at
+    where = [time >= call_filter.since] if call_filter.since else []
+    where += [time < call_filter.until] if call_filter.until else []
+    # SQLite uses a partial index only for queries that repeat its condition.
+    return [*where, SQL("status = 'failed'")] if where and is_failed else where
 
 
 def _own_work(call_filter: CallFilter) -> list[Any]:

@@ -150,6 +150,21 @@ def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
         assert is_done(flow, handle)
 
 
+def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
+    orders = [shop.Order(1, ["pot"]), shop.Order(2, ["tea"])]
+    assert shop.checkout.map(orders, on_failure="omit").call() == ["2: 4.5"]
+    repair(flow, tmp_path)
+    assert flow.results(shop.charge) == ["2: 4.5"]
+    with pytest.raises(Refused, match="has continued without it"):
+        replays.retry(flow._control, errors(flow), named=True)
+
+
+def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
+    shop.checkout.options(key="one").send(shop.Order(1, ["pot"]))
+    removed_failures.remove(flow._control, errors(flow))
+    assert shop.checkout.options(key="one").call(shop.Order(1, ["tea"])) == "1: 4.5"
+
+
 def test_a_cancelled_task_cancels_its_composition(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     handle.cancel()

@@ -261,19 +261,25 @@ def with_task(network: str, task: str) -> Description:
 
 
 def test_another_project_with_the_same_module_is_not_replaced(
-    control: Control, found: dict[str, Any]
+    control: Control, found: dict[str, Any], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    found["description"] = with_task("billing", "billing.invoice")
+    def enter(name: str, network: str, task: str) -> None:
+        monkeypatch.chdir(write(tmp_path / name, {"requirements.txt": "celery\n"}))
+        found["description"] = with_task(network, task)
+
+    enter("billing", "billing", "billing.invoice")
     applying.carry_out(control, [planned(control)])
-    found["description"] = with_task("shop", "shop.mail")
+    enter("shop", "shop", "shop.mail")
     plan = planned(control, "billing")
     assert plan.recipe.spec.name == "shop"
     assert not [text for text in plan.warnings if "fire in both" in text]
     applying.carry_out(control, [plan])
-    found["description"] = with_task("shop", "reports.render")
-    assert warning(planned(control), "lacks at least half of the tasks of network shop")
-    with pytest.raises((Refused, RecipeError), match="billing and shop both have other tasks"):
+    with pytest.raises((Refused, RecipeError), match="network billing may be another application"):
         planned(control, "billing")
+    enter("reports", "shop", "reports.render")
+    assert warning(planned(control), "lacks at least half of the tasks of network shop")
+    enter("billing", "shop", "billing.remind")
+    assert planned(control, "billing").recipe.spec.name == "billing"
 
 
 def test_the_network_in_the_settings_of_django_also_gets_celery(
