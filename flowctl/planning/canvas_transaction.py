@@ -155,7 +155,6 @@ def _too_large(what: str, value: Value) -> Failure:
 
 
 def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
-    network, slash, socket = move.step.socket.rpartition("/")
     message = canvas.message(move.path[:-1]).child(
         place_id(canvas.id, move.path),
         move.value,
@@ -163,7 +162,7 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
         canvas=Pointer(canvas.id, move.path, move.keep, canvas.is_composition).text(),
         sent_at=now,
     )
-    return Outgoing(queue=f"{network if slash else canvas.network}.{socket}", message=message)
+    return Outgoing(queue=canvas.queue_of(move.step), message=message)
 
 
 def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.left_values import LeftValues
+    from flowctl.state.calls.open_canvases import OpenCanvases
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
@@ -129,6 +130,8 @@ class Traffic:
     """One view of held calls, values in joins and timers."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
+    canvases: OpenCanvases = _repository("calls.open_canvases", "OpenCanvases")
+    """Canvases that have not ended, and the steps that they still need."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")
     """Cancelled calls, canvases and runs."""
     keys: ReusedKeys = _repository("calls.reused_keys", "ReusedKeys")

@@ -230,6 +230,11 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
 
+    def queue_of(self, step: Step) -> str:
+        """Return the queue that receives the message of a step."""
+        network, slash, socket = step.socket.rpartition("/")
+        return f"{network if slash else self.network}.{socket}"
+
     def report(self, call_id: CallId, value: Value, sent_at: datetime | None = None) -> Message:
         """Return the message that brings the outcome of the canvas to its `exit`."""
         return self.message().child(

@@ -214,6 +214,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     old = control.store.traffic.calls.get(name)
     network, place = renamed_queues.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
+    reported_failures.refuse_left_steps(control, old)
     if _is_pattern(old):
         raise _not_in_recipe(old)
     if old.plug == RESULT_PLUG:

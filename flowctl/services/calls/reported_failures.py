@@ -19,9 +19,9 @@ from flowctl.model.calls.canvas import (
     place_id,
     result_id,
 )
-from flowctl.model.calls.messages import INCOMPLETE, RESULT_PLUG, Message
+from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, alone
 from flowctl.model.networks.embedding import owner
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
@@ -62,15 +62,62 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
                 remedy=f"flowctl replay {call.run_id} starts the run again, and asks again",
             )
         if not steps:
+            refuse_left_steps(control, call)
             raise Refused(
                 f"call {call.id} reports the failure of a canvas that has no failed step to retry",
-                remedy=f"send the canvas again, which repeats all steps: see flowctl trace {call.id}",
+                remedy=f"{_give_up_first(call)}; see flowctl trace {call.id}",
             )
         if is_edited:
             raise Refused(
                 f"call {call.id} only reports the failure of {steps[0].socket}, so its input cannot be changed",
                 remedy=f"name that call instead: {steps[0].id}",
             )
+
+
+def refuse_left_steps(control: Control, call: Call) -> None:
+    """Refuse to repeat a failed canvas that continues as soon as the message of its step is delivered.
+
+    Raises:
+        Refused: the call reports such a failure.
+    """
+    for step in left_steps(control, [call]):
+        if _has_type(step, REMOVED):
+            reason = "was removed"
+            remedy = (
+                f"restore the socket, or: flowctl queue move {step.network}.{step.socket} SOCKET"
+            )
+        else:
+            reason = "was purged"
+            remedy = "restore its message, if `flowctl queue trash` lists it"
+        raise Refused(
+            f"call {call.id} has stopped at its step {step.socket}, which {reason}",
+            remedy=f"to continue the run, {remedy}; {_give_up_first(call)}",
+        )
+
+
+def _give_up_first(call: Call) -> str:
+    return f"to send it again, which repeats all steps, first end this run: flowctl cancel --run {call.run_id}"
+
+
+def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return the steps behind these failures that did not run, but whose messages may still be delivered."""
+    traffic = control.store.traffic
+    found: dict[CallId, Call] = {}
+    seen: set[CallId] = set()
+    while reports := [call for call in calls if _has_type(call, REMOVED, PURGED)]:
+        canvases = {*_canvases(control, reports).values()} - seen
+        seen |= canvases
+        breakages = traffic.retries.breakages(canvases=sorted(canvases))
+        causes = traffic.calls.ended_calls([breakage.cause for breakage in breakages])
+        unrun = [call for call in causes if call.status is CallStatus.CANCELLED and call.is_unrun]
+        found |= {call.id: call for call in unrun if _has_type(call, REMOVED, PURGED)}
+        calls = [call for call in causes if call.status is CallStatus.FAILED]
+    dropped = traffic.cancels.are_dropped([alone(id_) for id_ in found]) if found else set()
+    return [call for call in found.values() if alone(call.id) not in dropped]
+
+
+def _has_type(call: Call, *types: str) -> bool:
+    return call.failure is not None and call.failure.type in types
 
 
 def at_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -198,4 +245,4 @@ def _is_decided(call: Call) -> bool:
 
 
 def _is_incomplete(call: Call) -> bool:
-    return call.failure is not None and call.failure.type == INCOMPLETE
+    return _has_type(call, INCOMPLETE)

@@ -15,6 +15,7 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
+from flowctl.services.networks import needed_steps
 from flowctl.services.queues import backlog
 from flowctl.text.formatting import plural
 
@@ -23,6 +24,13 @@ def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -
     """Return the number of messages in each queue that has no consumer after these changes."""
     names = abandoned_queues(_with_copies(control, changes), target)
     return backlog.count_left_by_removal(control, names) if names else {}
+
+
+def step_warnings(control: Control, changes: Changes, target: NetworkSpec) -> list[str]:
+    """Return a warning for each removed socket that open compositions or canvases still need."""
+    if not (changes.of("socket", "remove") or changes.of("processor", "remove")):
+        return []
+    return needed_steps.warnings(control, abandoned_queues(_with_copies(control, changes), target))
 
 
 def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:

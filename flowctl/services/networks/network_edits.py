@@ -21,7 +21,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import affected, needed_steps, recipes
 from flowctl.services.networks.networks import waiting_text
 from flowctl.services.sources.planned_code import Origin
 
@@ -105,7 +105,7 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
     """Apply a planned change and return it.
 
     Raises:
-        Refused: messages wait in queues that go out of use, and `force` is false.
+        Refused: messages wait in queues that go out of use, or open runs need these, and `force` is false.
     """
     if planned.waiting and not force:
         total = sum(planned.waiting.values())
@@ -116,6 +116,9 @@ def carry_out(control: Control, planned: recipes.Plan, *, force: bool = False) -
             else f"empty the queue first: flowctl queue purge {next(iter(planned.waiting))}"
         )
         raise Refused(f"{waiting_text(total)} in {', '.join(planned.waiting)}", remedy=remedy)
+    if _verb(planned) == "delete" and not force:
+        abandoned = affected.abandoned_queues(planned.changes, planned.recipe.spec)
+        needed_steps.refuse(control, abandoned, "add --force")
     recipes.apply(control, planned, _verb(planned))
     return planned
 

@@ -336,6 +336,7 @@ def plan(
         edited[name] = (*edited.get(name, ()), *paths)
     changes = with_edited(changes, spec, edited)
     notes += affected.rule_warnings(control, changes)
+    notes += affected.step_warnings(control, changes, spec)
     notes += affected.socket_pause_notes(control, changes, spec)
     notes += renamed_queues.move_notes(changes)
     notes += renamed_queues.renaming_notes(changes, spec)

@@ -30,7 +30,7 @@ from flowctl.recipe.load.new_names import in_turn
 from flowctl.services import change_log
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, recipes, renamed_queues, renaming
+from flowctl.services.networks import affected, needed_steps, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.text.formatting import plural
@@ -334,6 +334,7 @@ def _refuse_invalid(
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
         waiting = backlog.count_left_by_removal(control, gone)
         refuse_while_waiting(waiting, entry.network, remedy)
+        needed_steps.refuse(control, gone, f"flowctl {verb} {entry.id} --force")
 
 
 def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:

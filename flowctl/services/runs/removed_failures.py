@@ -50,6 +50,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         replays.refuse_stranded([*stranded.values()])
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+    _cancel_left_steps(control, calls)
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
@@ -92,11 +93,18 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
         subject = f"call/{call.id}"
         command = f"flowctl cancel {subject}"
         call_changes.record(control, "cancel", command, [call], subject, "cancelled")
+    _cancel_left_steps(control, chosen)
     _end_reports(control, reported_failures.awaited_reports(control, chosen))
     _end_letters(control, _letters_by_queue(control, chosen))
     ids = sorted(call.id for call in chosen)
     control.store.traffic.retries.give_up(ids)
     return ids
+
+
+def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
+    """Keep the canvases of these failures from continuing when a removed socket or a purged message returns."""
+    for step in reported_failures.left_steps(control, calls):
+        control.store.traffic.cancels.cancel(step.id)
 
 
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:

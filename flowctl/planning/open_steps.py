@@ -1,0 +1,99 @@
+"""The steps that a canvas still needs, derived from its tree and its stored progress. Pure.
+
+A step has no record before a worker takes it, so only its position tells that it is queued.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Set
+from dataclasses import dataclass
+
+from flowctl.model.calls.canvas import (
+    Canvas,
+    Funnel,
+    Node,
+    Path,
+    Pipeline,
+    Step,
+    children,
+    nodes,
+    place_id,
+    result_id,
+)
+from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
+from flowctl.planning.canvas import at
+
+
+@dataclass(frozen=True, slots=True)
+class OpenStep:
+    """A step without a result."""
+
+    queue: str
+    """That of its socket, under the name that it had when the canvas started."""
+    path: Path | None = None
+    """Its position, if its message was sent; None while it waits for an earlier step."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """What is stored of a canvas that has not ended."""
+
+    canvas: Canvas
+    patterns: Mapping[Path, tuple[int, int]]
+    """For each started pattern: the length of its list, and how many values have arrived."""
+    arrived: Set[Path]
+    """The branches whose values are in incomplete lists."""
+
+    def deciding_calls(self) -> Iterator[CallId]:
+        """Yield the calls whose statuses `open_steps` needs."""
+        for path in self.patterns:
+            node = at(self.canvas.program, path)
+            for index in range(len(node.steps)) if isinstance(node, Pipeline) else ():
+                step = place_id(self.canvas.id, (*path, index))
+                yield from (step, place_id(step, (0,)), result_id(step))
+
+
+def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Iterator[OpenStep]:
+    """Yield the steps that are sent and have no result, and those that follow them."""
+    canvas = progress.canvas
+    waiting: list[tuple[Path, Node]] = [((), canvas.program)]
+    while waiting:
+        path, node = waiting.pop()
+        if isinstance(node, Step):
+            yield OpenStep(canvas.queue_of(node), path)
+            continue
+        started, later = _open_children(progress, statuses, path, node)
+        waiting += [((*path, index), at(node, (index,))) for index in reversed(started)]
+        for _, inner in (found for child in later for found in nodes(child)):
+            if isinstance(inner, Step):
+                yield OpenStep(canvas.queue_of(inner))
+
+
+def _open_children(
+    progress: Progress, statuses: Mapping[CallId, CallStatus], path: Path, node: Node
+) -> tuple[list[int], tuple[Node, ...]]:
+    """Return the indexes of the children that have started and not ended, and the children that start later."""
+    if path not in progress.patterns:
+        return [], children(node)
+    if isinstance(node, Pipeline):
+        index = _position(progress, statuses, path, node)
+        return [index] if index < len(node.steps) else [], node.steps[index + 1 :]
+    total, arrived = progress.patterns[path]
+    if arrived >= total:
+        return [len(node.branches)] if isinstance(node, Funnel) else [], ()
+    started = [index for index in range(total) if (*path, index) not in progress.arrived]
+    return started, (node.final,) if isinstance(node, Funnel) else ()
+
+
+def _position(
+    progress: Progress, statuses: Mapping[CallId, CallStatus], path: Path, node: Pipeline
+) -> int:
+    """Return the index of the step that a pipeline waits for; the records of earlier ones may have expired."""
+    for index in reversed(range(len(node.steps))):
+        step = place_id(progress.canvas.id, (*path, index))
+        if step in statuses:
+            has_canvas = isinstance(node.steps[index], Step) and place_id(step, (0,)) in statuses
+            outcome = statuses.get(result_id(step) if has_canvas else step)
+            return index + 1 if outcome is CallStatus.FINISHED else index
+    return 0

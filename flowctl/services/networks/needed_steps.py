@@ -1,0 +1,86 @@
+"""Finds the open runs whose compositions or canvases still need a socket that a change removes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence, Set
+from contextlib import suppress
+from functools import cache
+
+from flowctl.errors import Refused, StateDenied
+from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import Canvas, Step, nodes
+from flowctl.model.calls.messages import REJECTED
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of, plural
+
+
+def _runs_by_queue(control: Control, queues: Sequence[str]) -> dict[str, list[str]]:
+    """Return the runs that still need each of these queues: for a step, or for the outcome of their canvas."""
+    if not queues:
+        return {}
+    found = defaultdict[str, set[str]](set)
+    with suppress(StateDenied):
+        present = cache(control.store.renaming.history().present)
+        for canvases in _canvases_naming(control, set(queues), present):
+            steps = control.store.traffic.canvases.steps(canvases)
+            for canvas in canvases:
+                needed = {canvas.exit, *(step.queue for step in steps[canvas.id])}
+                for queue in set(map(present, needed)).intersection(queues):
+                    found[queue].add(canvas.run_id)
+    return {queue: sorted(runs) for queue, runs in sorted(found.items())}
+
+
+def _sentence(queue: str, runs: Sequence[str]) -> str:
+    """Return which runs need the socket with this queue."""
+    verb = "needs" if len(runs) == 1 else "need"
+    return (
+        f"{plural(len(runs), 'open run')} still {verb} {queue.partition('.')[2]}"
+        f" for a composition or canvas: {first_of([run[:12] for run in runs])}"
+    )
+
+
+def warnings(control: Control, queues: Sequence[str]) -> list[str]:
+    """Return a warning for each of these queues that open runs need, although it loses its consumer."""
+    return [
+        f"{_sentence(queue, runs)}; without the socket, such a run stops there. Keep the socket until these runs"
+        f" have ended, or continue those that have stopped with `flowctl queue move {queue} SOCKET`"
+        for queue, runs in _runs_by_queue(control, queues).items()
+    ]
+
+
+def refuse(control: Control, queues: Sequence[str], forced: str) -> None:
+    """Refuse to remove the consumers of queues that open runs need; `forced` is how to do it anyway.
+
+    Raises:
+        Refused: a run needs one.
+    """
+    for queue, runs in _runs_by_queue(control, queues).items():
+        remedy = f"wait until these runs have ended, or let them stop there: {forced}"
+        raise Refused(_sentence(queue, runs), remedy=remedy)
+
+
+def _canvases_naming(
+    control: Control, queues: Set[str], present: Callable[[str], str]
+) -> Iterator[list[Canvas]]:
+    """Yield in pages the canvases that may continue, and that have one of these queues anywhere."""
+    traffic, after = control.store.traffic, ""
+    while page := traffic.canvases.page(after):
+        after = page[-1].id
+        named = {own.id: own for own in page if not queues.isdisjoint(map(present, _queues(own)))}
+        roots = traffic.calls.find(list(named))
+        yield [named[root.id] for root in roots if _may_continue(root)]
+
+
+def _queues(canvas: Canvas) -> set[str]:
+    steps = (node for _, node in nodes(canvas.program) if isinstance(node, Step))
+    return {canvas.exit, *map(canvas.queue_of, steps)}
+
+
+def _may_continue(root: Call) -> bool:
+    """Return whether a canvas waits, or has a failure that a retry can repair."""
+    if root.status is CallStatus.FAILED and root.failure:
+        return root.failure.type not in (REJECTED, BY_USER.type)
+    return root.status is CallStatus.WAITING
