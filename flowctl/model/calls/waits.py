@@ -9,11 +9,12 @@ from msgspec import Struct
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.text.formatting import age, one_line, plural
 
-JOIN, DELAY = "join", "delay"
+JOIN, DELAY, PAUSE = "join", "delay", "pause"
 """Reasons beside those of `HoldReason`."""
 REASONS = {
     HoldReason.APPROVAL.value: "a decision",
     JOIN: "another value",
+    PAUSE: "the end of the pause",
     HoldReason.LIMIT.value: "the limit",
     HoldReason.FAIR.value: "an executor, in turn",
     HoldReason.DEBOUNCE.value: "the end of the debounce",
@@ -22,6 +23,8 @@ REASONS = {
 }
 """What calls wait for, in the order of listings."""
 PARTITIONED = (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE, HoldReason.RETRY)
+FOR_A_TURN = (HoldReason.LIMIT, HoldReason.FAIR)
+"""The reasons that a pause replaces: no turn comes while it lasts."""
 
 
 class WaitGroup(Struct, frozen=True):
@@ -92,7 +95,10 @@ class Wait(Struct, frozen=True, kw_only=True):
         return "; ".join(parts)
 
 
-def held_text(call: HeldCall, now: datetime) -> str:
-    """Return why a call is held, in which partition, and since when."""
+def held_text(call: HeldCall, now: datetime, pause: str = "") -> str:
+    """Return why a call is held, in which partition, and since when; `pause` describes that of its socket."""
     partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
-    return f"held for {age(call.since, now)}{partition}: waits for {REASONS[call.reason]}"
+    reasons = [] if pause and call.reason in FOR_A_TURN else [f"waits for {REASONS[call.reason]}"]
+    if pause:
+        reasons.append(pause)
+    return f"held for {age(call.since, now)}{partition}: {'; '.join(reasons)}"

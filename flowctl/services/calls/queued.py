@@ -26,7 +26,6 @@ from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
-from flowctl.planning.findings import PAUSED
 from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
@@ -99,12 +98,7 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
 
 def _describe_held(control: Control, held: HeldCall) -> str:
     """Return what a held call waits for, and whether its socket is paused."""
-    text = held_text(held, control.clock.now())
-    network, _, socket = held.socket.partition(".")
-    with suppress(NotFound):
-        if control.store.flows.socket(socket, network).paused:
-            return f"{text}; {socket} {PAUSED}"
-    return text
+    return held_text(held, control.clock.now(), waits.pause_of(control, held.socket))
 
 
 def _search(control: Control, name: str) -> QueuedCall:

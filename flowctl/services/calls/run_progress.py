@@ -15,7 +15,7 @@ from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import RESULT_PLUG, Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures
 from flowctl.model.ids import CallId
@@ -230,6 +230,11 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, s
         is_recent = min(ends, default=0.0) < queued.RECORDED_WITHIN
         if not (names and (is_recent or _may_be_queued(control, found, names))):
             return []
+    relayed = {call.parent for call in found if call.plug == RESULT_PLUG}
+    unrelayed = [call for call in _composing(found) if call.id not in relayed]
+    places = renamed_queues.present_sockets(control, unrelayed).values()
+    if returning := sorted({place for place in places if ".".join(place) in names}):
+        return returning  # the outcome of a composition has yet to reach the plugs of its task
     used, plugs = {call.plug for call in found}, control.store.flows.plugs()
     plugs = [plug for plug in plugs if plug.queue in names]
     if not any(call.failure for call in found):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import cache, partial
 
 from msgspec import structs
 
@@ -143,14 +144,17 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
         for run_id in {call.run_id for call in waiting}
         for call in waits.held_calls(control, HeldQuery(run_id=run_id))
     }
+    obstacle = cache(partial(_obstacle, control))
     for call in waiting:
         status, detail = held.get(call.id, _OPEN[call.status]), sentences.get(call.id, "")
         if status is RunStatus.RUNNING:
             detail = f"on {call.agent}" if call.agent else ""
         elif status is RunStatus.RETRYING:
             detail = "; ".join(filter(None, (detail, f"attempt {call.attempt}: {_reason(call)}")))
-        elif status is RunStatus.QUEUED and detail:
+        elif status is RunStatus.QUEUED and detail.startswith(waits.DELAYED):
             status = RunStatus.DELAYED
+        elif status is RunStatus.QUEUED:
+            detail = obstacle(call.network, call.socket)
         elif status is RunStatus.JOIN and not detail and _has_decision(control, call):
             status, detail = RunStatus.QUEUED, "it has a decision"
         yield _place(status, call, detail)
@@ -182,12 +186,30 @@ def _next_places(
     control: Control, found: Sequence[Call], *, has_open_calls: bool
 ) -> Iterator[RunPlace]:
     """Yield where outputs wait, which have no record yet."""
-    canvases = [] if has_open_calls else [call for call in found if _is_canvas(call)]
-    if canvases:
+    canvases = [call for call in found if _is_canvas(call)]
+    places = [*_output_places(control, _without_steps(found, canvases))]
+    yield from places
+    if canvases and not (places or has_open_calls):
         yield _place(RunStatus.QUEUED, canvases[-1], "its next step has not started")
-    elif run_progress.missing_calls(found) <= 0:
+
+
+def _without_steps(found: Sequence[Call], canvases: Sequence[Call]) -> list[Call]:
+    """Return the calls of a run as if waiting canvases had no outputs: these are steps, and follow no plug."""
+    ids = {str(call.id) for call in canvases}
+    return [
+        structs.replace(
+            call,
+            outputs=0 if call.id in ids else call.outputs,
+            parent="" if call.parent in ids else call.parent,
+        )
+        for call in found
+    ]
+
+
+def _output_places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
+    if run_progress.missing_calls(found) <= 0:
         return
-    elif control.store.traffic.cancels.are_dropped([found[0].run_id]):
+    if control.store.traffic.cancels.are_dropped([found[0].run_id]):
         yield _place(RunStatus.CANCELLED, found[-1], "a user cancelled the run")
     else:
         with within(_BROKER_TIMEOUT):
@@ -197,10 +219,18 @@ def _next_places(
 
 
 def _queued(control: Control, network: str, socket: str, call: str = "") -> RunPlace:
+    return RunPlace(RunStatus.QUEUED, network, socket, call, _obstacle(control, network, socket))
+
+
+def _obstacle(control: Control, network: str, socket: str) -> str:
+    """Return why no worker takes the queued calls of a socket; empty if one does."""
     why = "its processor was removed"
     with suppress(NotFound):
-        why = health.unserved_reason(control, network, socket)
-    return RunPlace(RunStatus.QUEUED, network, socket, call, why)
+        reason = health.unserved_reason(control, network, socket)
+        why = "its socket was removed"
+        control.store.flows.socket(socket, network)
+        return reason
+    return why
 
 
 def _unrecorded(control: Control, match: Match) -> RunPlace:
