@@ -89,8 +89,7 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
 def _counts(attempt: Attempt, rollout: Rollout) -> bool:
     """Return whether a version is responsible for an attempt; also if it refused the input before the start."""
     assert rollout.serving_at is not None
-    has_run = attempt.duration > 0 or attempt.status == CallStatus.FINISHED
-    is_own = has_run or attempt.version in (rollout.version, *rollout.previous.values())
+    is_own = attempt.has_run or attempt.version in (rollout.version, *rollout.previous.values())
     is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
     return is_own and is_in_time and not attempt.error.startswith(("interrupted:", "expired:"))
 

@@ -44,8 +44,11 @@ class TrafficMeter:
                 traffic.failed += attempt.status == CallStatus.FAILED
                 traffic.bytes_in += attempt.input_size
                 traffic.bytes_out += attempt.size
-                bucket = bucket_of(attempt.duration)
-                traffic.durations[bucket] = traffic.durations.get(bucket, 0) + 1
+                if attempt.has_run:
+                    bucket = bucket_of(attempt.duration)
+                    traffic.durations[bucket] = traffic.durations.get(bucket, 0) + 1
+                else:
+                    traffic.unstarted += 1
 
     def samples(
         self, now: datetime, model: CachedFlows, depths: Mapping[str, Depth]

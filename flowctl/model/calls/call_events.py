@@ -10,6 +10,7 @@ from msgspec import Struct
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Failure
+from flowctl.model.states import CallStatus
 
 GATHER = "gather"
 """The kind of the events that retries depend on; they are kept as long as a call of their run."""
@@ -89,6 +90,11 @@ class Attempt(Struct, frozen=True, array_like=True):
     """Whether it is a step of a canvas."""
     links: tuple[tuple[str, str], ...] = ()
     """If it starts a composition: each socket in it with one that it leads to."""
+
+    @property
+    def has_run(self) -> bool:
+        """Whether it has a duration; a call that was cancelled or refused before its start has none."""
+        return self.duration > 0 or self.status == CallStatus.FINISHED
 
 
 class Attempts(Struct, frozen=True, array_like=True):

@@ -27,7 +27,8 @@ def totals_of(attempts: Iterable[Attempt]) -> Counter[str]:
     """Return what these attempts add to the totals of their processor or task."""
     over = [attempt for attempt in attempts if attempt.finished]
     found = Counter(attempt.status for attempt in over)
-    durations = [attempt.duration for attempt in over if attempt.status in OUTCOMES]
+    ran = [attempt for attempt in over if attempt.has_run]
+    durations = [attempt.duration for attempt in ran if attempt.status in OUTCOMES]
     found.update(RANGES[bisect_left(BOUNDS, duration)] for duration in durations)
     if durations:
         found[MICROSECONDS] = round(sum(durations) * 1e6)

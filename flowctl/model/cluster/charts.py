@@ -81,11 +81,13 @@ class Traffic(Struct, array_like=True):
     bytes_out: int = 0
     durations: dict[int, int] = {}
     """The number of ended calls by `bucket_of` their duration."""
+    unstarted: int = 0
+    """Calls that ended before their function started, and so have no duration."""
 
     @property
     def calls(self) -> int:
         """The number of ended calls."""
-        return sum(self.durations.values())
+        return sum(self.durations.values()) + self.unstarted
 
     @property
     def arrived(self) -> int:
@@ -99,6 +101,7 @@ class Traffic(Struct, array_like=True):
         self.failed += other.failed
         self.bytes_in += other.bytes_in
         self.bytes_out += other.bytes_out
+        self.unstarted += other.unstarted
         for bucket, number in other.durations.items():
             self.durations[bucket] = self.durations.get(bucket, 0) + number
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
+from datetime import timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,11 +14,13 @@ from flowctl.errors import Conflict
 from flowctl.model.calls.call_events import Attempt, Mark
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.charts import bucket_of
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.state.records.events import Events
 from schedulerd.monitoring import call_counter
 from schedulerd.monitoring.call_counter import CallCounter
+from schedulerd.monitoring.traffic import TrafficMeter
 from tests.stores import call, finished_commit
 
 PLACE = ("shop", "parse")
@@ -43,6 +47,21 @@ def test_totals_contain_ended_calls_and_retries_without_running_calls() -> None:
         "finished": 2, "failed": 1, "retrying": 1,
         "0.005": 1, "2.5": 1, "+Inf": 1, "microseconds": 100_002_005_000,
     }  # fmt: skip
+
+
+def test_calls_that_never_started_count_without_a_duration(
+    control: Control, declare: Callable[..., None]
+) -> None:
+    declare(parse={})
+    meter, began = TrafficMeter(control), control.clock.now()
+    end = round(began.timestamp() * 1e6) + 1
+    ended = [attempt(CallStatus.FINISHED, 1.0, end), attempt(CallStatus.CANCELLED, 0.0, end)]
+    assert totals_of(ended) == {"finished": 1, "cancelled": 1, "2.5": 1, "microseconds": 1_000_000}
+    model = SimpleNamespace(consumers={}, plugs=[], sockets=control.store.flows.sockets())
+    meter.samples(began, model, {})
+    meter.count("shop", ended)
+    traffic = meter.samples(began + timedelta(seconds=5), model, {})[0].traffic
+    assert (traffic.calls, traffic.durations) == (2, {bucket_of(1.0): 1})
 
 
 @pytest.fixture
