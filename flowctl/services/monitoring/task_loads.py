@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.graph.live import SILENT, STALLED, ProcessorLive
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster import queue_ages
 from flowctl.model.cluster.charts import Traffic, percentiles
 from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
-from flowctl.model.networks.flow import Topology
+from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import with_queue
+from flowctl.model.states import CallStatus
 from flowctl.model.summaries import TaskLoad
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
@@ -67,9 +69,10 @@ class TaskMeter:
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)
             waiting = numbers.waiting + sum(wait.count for wait in numbers.waits)
+            is_failing = _is_failing(control, socket, numbers, recent)
             p50, p95 = percentiles(recent.durations, (50, 95))
             yield TaskLoad(
-                network=network, name=socket.name, verdict=_verdict(numbers, recent.failed),
+                network=network, name=socket.name, verdict=_verdict(numbers, is_failing),
                 concurrency=concurrency[socket.processor], rate=numbers.rate,
                 failures=recent.failed, dead=numbers.dead_letters, p50=p50, p95=p95,
                 waiting=waiting if reading.broker else None, oldest_seconds=_age(oldest, now),
@@ -109,7 +112,18 @@ def _read_arrivals(control: Control, queues: Sequence[str], span: timedelta) -> 
     return {queue: found for queue, own in by_queue.items() if (found := oldest_arrival(own))}
 
 
-def _verdict(numbers: ProcessorLive, failures: int) -> str:
+def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent: Traffic) -> bool:
+    """Return whether a task has failures that `status` reports; a retried call is none any more."""
+    if numbers.failures or numbers.dead_letters:
+        return True
+    failed = CallFilter(
+        network=socket.network, socket=socket.name, status=(CallStatus.FAILED,), most=1,
+        since=control.clock.now() - timedelta(minutes=1),
+    )  # fmt: skip
+    return bool(recent.failed and control.store.traffic.calls.count(failed))
+
+
+def _verdict(numbers: ProcessorLive, is_failing: bool) -> str:
     """Return the verdict on a task, or the status of its processor if that does not run."""
     is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
     verdicts = (
@@ -117,7 +131,7 @@ def _verdict(numbers: ProcessorLive, failures: int) -> str:
         (numbers.status, is_halted),
         ("limited", numbers.is_rate_limited),
         (_BOTTLENECK, numbers.limiting),
-        ("failing", failures or numbers.dead_letters),
+        ("failing", is_failing),
         ("waiting", numbers.waiting or numbers.waits),
         ("active", numbers.rate or numbers.utilisation),
         ("ready", numbers.rate is None),

@@ -11,6 +11,7 @@ from msgspec import structs
 
 from flowctl.graph import cards
 from flowctl.graph.live import STALLED, ProcessorLive, with_state
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.queue_ages import oldest_arrival
@@ -85,6 +86,20 @@ def test_table_begins_with_the_tasks_that_cause_trouble(control, count: int) -> 
         (FAILING, "0.25/s", "5", "2ms", "2ms", "0", "-", "0%", "5", "failing"),
     ]
     assert table.items[table.names.index(UNUSED)]["verdict"] == "idle"
+
+
+def test_a_task_whose_failures_were_retried_is_not_failing(control) -> None:
+    sample_applications.orders(control)
+    sample_applications.work(control, "orders", "tasks.report", 2, 0.01, fails=True)
+
+    def report():
+        (task,) = [task for task in TaskMeter().measure(control) if task.name == "tasks.report"]
+        return task.verdict, task.failures
+
+    assert report() == ("failing", 2)
+    failed, _ = control.store.traffic.calls.page(CallFilter(socket="tasks.report"))
+    control.store.traffic.retries.reopen([call.id for call in failed])
+    assert report() == ("idle", 2)
 
 
 def test_many_tasks_with_one_trouble_hide_none_with_another(control) -> None:
