@@ -18,8 +18,10 @@ from flowctl.portable.converters.conversion import list_of
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.signatures import schema_of
+from flowctl.portable.tasks.steps import NOT_DEBOUNCED, NOT_JOINED
 
 _MANY = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+_NOT_FOR_STEPS = {"debounce": NOT_DEBOUNCED, "join": NOT_JOINED}
 
 
 def type_warnings(app: App) -> list[str]:
@@ -27,7 +29,7 @@ def type_warnings(app: App) -> list[str]:
     found = [
         f"{of_task(task)}: {task.name}(): {mistake}"
         for task in app.tasks.values()
-        for mistake in _path_mistakes(task)
+        for mistake in (*_path_mistakes(task), *_ignored_as_step(app, task))
     ]
     for number, (source, target, keys) in enumerate(app.plugs):
         mistakes = [*_plug_mistakes(app, _socket(source), _socket(target), keys)]
@@ -71,6 +73,15 @@ def _unfollowed(app: App, source: str, outcome: str) -> Iterator[str]:
                 f"{source} is a step of the composition that {task.name}() returns, and a step does not"
                 f' follow its plug on="{outcome}"; {task.name}() fails with it, so plug that with on="error"'
             )
+            return
+
+
+def _ignored_as_step(app: App, step: Task[..., Any]) -> Iterator[str]:
+    """Yield a warning for each option of a task that has no effect in a composition that uses it."""
+    reasons = [reason for key, reason in _NOT_FOR_STEPS.items() if key in step.recipe_keys]
+    for task in app.tasks.values() if reasons else ():
+        if is_step_of(step, task.function):
+            yield from (f"{task.name}() makes it a step, but {reason}" for reason in reasons)
             return
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
+import warnings
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -20,10 +21,10 @@ from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
-from flowctl.portable.tasks.compositions import Composable, Composition
+from flowctl.portable.tasks.compositions import Composable, Composition, refuse_text
 from flowctl.portable.tasks.hooks import Hooks
 from flowctl.portable.tasks.signatures import Signature
-from flowctl.portable.tasks.steps import ARGUMENTS, Step
+from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, Step
 from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
@@ -147,6 +148,7 @@ class Sender(Composable[P, R]):
 
     def send_many(self: SingleReceiver[T, R], values: Iterable[T]) -> list[Handle[R]]:
         """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
+        refuse_text(values, "send_many")
         sender: Any = self
         requests = [sender._request((value,), {}) for value in values]  # noqa: SLF001
         return sending.dispatcher().send_many(requests) if requests else []
@@ -177,14 +179,22 @@ class Sender(Composable[P, R]):
 
     def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
         """Return a call with these arguments as a step of a composition, without sending it."""
-        return self._as_step(self._request(args, kwargs).arguments, ARGUMENTS)
+        try:
+            return self._as_step(self._task.signature.dump(args, kwargs), ARGUMENTS)
+        except Mismatch as error:
+            raise self._step_error(error) from None
 
     def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
         """Return a call whose first argument is the result of an earlier step."""
         try:
             return self._as_step(self._task.signature.dump_rest(args, kwargs))
         except Mismatch as error:
-            raise TypeError(f"{self._task.name}(): {error}") from None
+            raise self._step_error(error) from None
+
+    def _step_error(self, error: Mismatch) -> TypeError:
+        text = f"{self._task.name}(): {error}"
+        lacks_joined = "join" in self._task.recipe_keys and "missing" in str(error)
+        return TypeError(f"{text}; {NOT_JOINED}" if lacks_joined else text)
 
     @property
     def outline(self) -> tuple[Converter, App]:
@@ -197,6 +207,8 @@ class Sender(Composable[P, R]):
         if self._options:
             name = next(iter(self._options))
             raise TypeError(f"{self._task.name}(): a step cannot have options such as `{name}`")
+        if "debounce" in self._task.recipe_keys:
+            warnings.warn(f"{self._task.name}(): {NOT_DEBOUNCED}", stacklevel=3)
         return Composition(Step(self._task, arguments, content_type), *self.outline)
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:

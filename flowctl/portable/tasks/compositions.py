@@ -137,6 +137,7 @@ class Composable(ABC, Generic[P, R]):
 
         With `on_failure="omit"`, the list lacks the results of failed calls.
         """
+        refuse_text(values, "map")
         result, app = composable(self).outline
         calls = tuple(self.s(value).tree for value in values)
         return Composition(Branches(calls, _omits(on_failure)), list_of(result), app)
@@ -202,6 +203,15 @@ def composable(value: Any) -> Composable[Any, Any]:
     if isinstance(value, Composition):
         raise TypeError("expected a task, got a composition; write `first | second` to run both")
     raise TypeError(f"expected a task of an App, got {value!r}")
+
+
+def refuse_text(values: object, method: str) -> None:
+    """Raise TypeError for text or bytes in place of several values: each character would become a call."""
+    if isinstance(values, (str, bytes, bytearray, memoryview)):
+        raise TypeError(
+            f"{method}() takes several values, got {type(values).__name__}; "
+            f"write {method}([value]) for one call, or {method}(list(value)) for one call for each element"
+        )
 
 
 def are_of_tasks(parts: Sequence[Any]) -> bool:

@@ -10,6 +10,14 @@ ARGUMENTS = "application/x-flowctl-arguments"
 """As in `flowctl.model.calls.inputs`, which executors cannot import."""
 COMPOSITION = "application/x-flowctl-composition+json"
 """The content type of the outcome of a function that returns a composition; the body is from `describe`."""
+NOT_DEBOUNCED = (
+    "`debounce` does not apply to a step, because its composition needs each result;"
+    " to debounce the calls, send them or connect the task with a plug"
+)
+NOT_JOINED = (
+    "a step does not wait in the `join` of its task; to wait for the other values, end the composition"
+    " before this task, and plug the task that returns it to this one with argument=..."
+)
 
 
 class Step(NamedTuple):
