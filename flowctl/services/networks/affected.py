@@ -15,8 +15,7 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
-from flowctl.services.networks import needed_steps
-from flowctl.services.queues import backlog
+from flowctl.services.queues import backlog, needed_steps
 from flowctl.text.formatting import plural
 
 

@@ -21,8 +21,9 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, needed_steps, recipes
+from flowctl.services.networks import affected, recipes
 from flowctl.services.networks.networks import waiting_text
+from flowctl.services.queues import needed_steps
 from flowctl.services.sources.planned_code import Origin
 
 Edit = Callable[[NetworkSpec], NetworkSpec]

@@ -30,9 +30,9 @@ from flowctl.recipe.load.new_names import in_turn
 from flowctl.services import change_log
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, needed_steps, recipes, renamed_queues, renaming
+from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
-from flowctl.services.queues import backlog, queues, trash
+from flowctl.services.queues import backlog, needed_steps, queues, trash
 from flowctl.text.formatting import plural
 
 _RECENT = 500

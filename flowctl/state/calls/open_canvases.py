@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from flowctl.model.calls.canvas import Canvas, Path, read_path
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.open_steps import OpenStep, Progress, open_steps
+from flowctl.state.calls.open_steps import OpenStep, Progress, open_steps
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasRow, CanvasSlotRow
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow
@@ -43,7 +43,10 @@ class OpenCanvases(Repository):
         ids = [canvas.id for canvas in canvases]
         patterns = self._patterns(ids)
         arrived = self._arrived(ids)
-        found = [Progress(own, patterns[own.id], arrived[own.id]) for own in canvases]
+        failed = self._failed(ids)
+        found = [
+            Progress(own, patterns[own.id], arrived[own.id], failed[own.id]) for own in canvases
+        ]
         statuses = self._statuses([id_ for own in found for id_ in own.deciding_calls()])
         return {own.canvas.id: list(open_steps(own, statuses)) for own in found}
 
@@ -63,6 +66,14 @@ class OpenCanvases(Repository):
         for some in chunks(ids):
             for canvas, path, position in select(self.database, fields, row.canvas.in_(some)):
                 found[canvas].add((*(read_path(path) or ()), position))
+        return found
+
+    def _failed(self, ids: Sequence[str]) -> defaultdict[str, set[Path]]:
+        row = CanvasFailureRow
+        found = defaultdict[str, set[Path]](set)
+        for some in chunks(ids):
+            for canvas, path in select(self.database, (row.canvas, row.path), row.canvas.in_(some)):
+                found[canvas].add(read_path(path) or ())
         return found
 
     def _statuses(self, ids: Sequence[str]) -> dict[CallId, CallStatus]:

@@ -32,7 +32,7 @@ class OpenStep:
     queue: str
     """That of its socket, under the name that it had when the canvas started."""
     path: Path | None = None
-    """Its position, if its message was sent; None while it waits for an earlier step."""
+    """Its position, if its message was sent; None while it waits for an earlier step, or for a retry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +44,7 @@ class Progress:
     """For each started pattern: the length of its list, and how many values have arrived."""
     arrived: Set[Path]
     """The branches whose values are in incomplete lists."""
+    failed: Set[Path]
 
     def deciding_calls(self) -> Iterator[CallId]:
         """Yield the calls whose statuses `open_steps` needs."""
@@ -61,7 +62,7 @@ def open_steps(progress: Progress, statuses: Mapping[CallId, CallStatus]) -> Ite
     while waiting:
         path, node = waiting.pop()
         if isinstance(node, Step):
-            yield OpenStep(canvas.queue_of(node), path)
+            yield OpenStep(canvas.queue_of(node), None if path in progress.failed else path)
             continue
         started, later = _open_children(progress, statuses, path, node)
         waiting += [((*path, index), at(node, (index,))) for index in reversed(started)]
