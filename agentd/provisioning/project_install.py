@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import posixpath
+import re
 import shutil
 import tomllib
 from collections.abc import Callable, Sequence
@@ -303,6 +304,8 @@ class ProjectInstallation:
         texts = {line.number: line.text for line in self._found.lines[file] if is_kept(line)}
         numbers = range(1, max(texts, default=0) + 1)
         text = "".join(f"{texts.get(number, '')}\n" for number in numbers)
+        if self._found.uv_folder not in ("", "."):  # paths start at the top, but uv runs there
+            text = re.sub(r"(?m)(?:^|(?<=\s))\./", lambda _: f"{self._copy}/", text)
         self._path(file).write_text(self._variables.renamed(self._located(text)), "utf-8")
 
     def _local_options(self, *, is_uv: bool) -> list[str]:

@@ -22,7 +22,7 @@ from flowctl.config.settings import load
 from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.synonyms import option
 from flowctl.planning.host_install import RequestedOptions, check_labels
-from flowctl.services.hosts import addresses, host_groups
+from flowctl.services.hosts import addresses
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.installation import Installation
 from flowctl.services.servers.new_cluster import NewCluster, create_tables
@@ -112,14 +112,16 @@ def _find_targets(
     if has_cluster:
         with session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, words, how)
-    has_group = any(word.startswith("@") for word in words)
-    if session.settings.shared or has_group:
-        ignored = Unavailable if has_group else FlowError
-        with suppress(ignored), session.control(allow_newer=True) as control:
+    if groups := [word for word in words if word.startswith("@")]:
+        try:
+            return _find_targets(session, words, how, has_cluster=True)
+        except Unavailable as error:
+            error.remedy = f"only the database knows {groups[0]}; {_START_SERVERS}"
+            raise
+    if session.settings.shared:
+        with suppress(FlowError), session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, words, how)
-    known = addresses.personal_addresses(session.settings) if has_group else []
-    words = host_groups.members_without_cluster(words, known)
-    return host_commands.with_options(addresses.resolve_among(words, known), how)
+    return host_commands.with_options(addresses.resolve_among(words, ()), how)
 
 
 def _among(word: str, targets: list[HostAddress]) -> str:

@@ -19,7 +19,7 @@ from peewee import SQL, Case, fn
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.calls import conditions_of
+from flowctl.state.calls.call_conditions import conditions_of
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import columns

@@ -19,20 +19,20 @@ from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
+from flowctl.state.calls.call_conditions import IS_CALL, conditions_of
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.relay_conditions import (
-    FAILS_WITH_STEP,
     HAS_OWN_FAILURE,
     IS_RELAY,
     OWN_STATUS,
 )
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
+from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.fields import moment
-from flowctl.state.db.rows import count, delete, load, select, within
+from flowctl.state.db.rows import count, delete, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
@@ -43,15 +43,13 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
     StreamValueRow,
 )
-from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.retention import expired_calls
-from flowctl.state.records.tags import calls_tagged, forget_tags
+from flowctl.state.records.tags import forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
 _NEVER = 2**62
 """Greater than every timestamp."""
-_IS_CALL = SQL(f"NOT {IS_RELAY}")
 _CHUNK = 500
 _LEAD = timedelta(minutes=1)
 _SHORT = 1000
@@ -279,7 +277,7 @@ class Calls(Repository):
         begins = {row[0]: row[1:] for row in self.database.rows(first.where(SQL("rank = 1")))}
         query = CallRow.select(
             CallRow.run_id,
-            _count_where(_IS_CALL),
+            _count_where(IS_CALL),
             _count_where(SQL(HAS_OWN_FAILURE)),
             _count_where(CallRow.status.in_(ACTIVE)),
             fn.MIN(fn.COALESCE(*began)),
@@ -344,7 +342,7 @@ class Calls(Repository):
         lately = [CallRow.at >= since - _LEAD, CallRow.finished_at >= since]
         if until is not None:
             lately += [CallRow.at <= until, CallRow.finished_at <= until]
-        where = [CallRow.network == network, *lately, _IS_CALL]
+        where = [CallRow.network == network, *lately, IS_CALL]
         return [
             InputRate(
                 socket=socket,
@@ -386,7 +384,7 @@ class Calls(Repository):
                 CallRow.network == network,
                 CallRow.at >= since,
                 CallRow.finished_at.is_null(False),
-                _IS_CALL,
+                IS_CALL,
                 ResultRow.content_type == JSON,
                 fn.LENGTH(ResultRow.body) <= _SHORT,
             )
@@ -522,73 +520,6 @@ def _beyond(call_filter: CallFilter, place: Place) -> list[Any]:
 
 def _call(row: tuple[Any, ...]) -> Call:
     return Call(**dict(zip(_LISTED, row, strict=True)))
-
-
-def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
-    """Return the conditions for the rows of the calls that a filter selects."""
-    network = "" if call_filter.ran_by else call_filter.network
-    is_failed = call_filter.status == (CallStatus.FAILED,)
-    where = within(
-        CallRow, id=call_filter.call_id, run_id=call_filter.run_id, parent=call_filter.parent
-    )
-    processor, socket = call_filter.processor, call_filter.socket
-    if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:
-        where.append(is_named)
-    else:
-        where += within(
-            CallRow, network="" if is_failed else network, processor=processor, socket=socket
-        )
-        if network and is_failed:  # by its index, SQLite would read all calls of the network
-            where.append(CallRow.network.concat("") == network)
-    where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
-    if call_filter.parent:
-        where.append(SQL("parent <> ''"))
-    where += _period(call_filter)
-    if call_filter.text:
-        where.append(_mentions(call_filter.text))
-    if call_filter.tags:
-        return calls_tagged(database, call_filter.tags, where)
-    return where or [SQL("1 = 1")]
-
-
-def _period(call_filter: CallFilter) -> list[Any]:
-    """Return the conditions for `since` and `until`; a failure counts from its end, which may come days later."""
-    is_failed = call_filter.status == (CallStatus.FAILED,)
-    time = CallRow.finished_at if is_failed else CallRow.at
-    where = [time >= call_filter.since] if call_filter.since else []
-    where += [time < call_filter.until] if call_filter.until else []
-    # SQLite uses a partial index only for queries that repeat its condition.
-    return [*where, SQL("status = 'failed'")] if where and is_failed else where
-
-
-def _own_work(call_filter: CallFilter) -> list[Any]:
-    """Return the condition that leaves out relays, and among failures those that repeat one of a step."""
-    if call_filter.all_records or call_filter.call_id:
-        return []
-    is_failed = call_filter.status == (CallStatus.FAILED,)
-    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else _IS_CALL]
-
-
-def _ran_by(call_filter: CallFilter) -> list[Any]:
-    where = [CallRow.version == call_filter.version] if call_filter.version else []
-    if names := call_filter.ran_by:
-        address = CallRow.network.concat("/").concat(CallRow.processor)
-        where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
-        where.append(address.in_([*map("/".join, names)]))
-    return where
-
-
-def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:
-    """Return the condition on the status, in the form that the partial index supports."""
-    if not statuses:
-        return []
-    rest = [] if CallStatus.FINISHED in statuses else [SQL(IS_UNFINISHED)]
-    return [CallRow.status.in_(list(statuses)), *rest]
-
-
-def _mentions(text: str) -> Any:
-    """Return the condition that a call's id or error contains this text, ignoring case."""
-    return CallRow.id.contains(text) | CallRow.error.contains(text)
 
 
 def _count_omitted() -> Any:

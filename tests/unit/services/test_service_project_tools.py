@@ -362,8 +362,9 @@ def test_extension_modules_of_the_project_are_built(control: Control, project: P
     [
         {"uv.toml": '[[index]]\nname = "corp"\nurl = "URL"'},
         {"pyproject.toml": '[tool.uv.pip]\nindex-url = "URL"'},
+        {"uv.toml": 'index-url = "PUBLIC"\nextra-index-url = ["URL"]\nrequired-version = "==0.1"'},
     ],
-    ids=["uv.toml", "tool.uv.pip"],
+    ids=["uv.toml", "tool.uv.pip", "beside-a-mirror"],
 )
 @pytest.mark.slow
 def test_a_requirements_file_uses_the_indexes_in_the_settings_of_uv(
@@ -371,6 +372,7 @@ def test_a_requirements_file_uses_the_indexes_in_the_settings_of_uv(
 ) -> None:
     url = f"{indexes.url}/private".replace("://", f"://{USER}:{PASSWORD}@")
     files = {name: text.replace("URL", url) for name, text in settings.items()}
+    files = {name: text.replace("PUBLIC", f"{indexes.url}/public") for name, text in files.items()}
     write(project, {"requirements.txt": "own==1.0", **files})
     apply(control, project)
     assert origins(control) == {"own": "1.0 private"}

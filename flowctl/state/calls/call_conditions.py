@@ -1,0 +1,85 @@
+"""The SQL conditions for the calls that a `CallFilter` selects."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from peewee import SQL
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.relay_conditions import FAILS_WITH_STEP, IS_RELAY
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import within
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
+from flowctl.state.networks.name_changes import calls_under_all_names
+from flowctl.state.records.tags import calls_tagged
+
+IS_CALL = SQL(f"NOT {IS_RELAY}")
+
+
+def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
+    """Return the conditions for the rows of the calls that a filter selects."""
+    network = "" if call_filter.ran_by else call_filter.network
+    is_failed = call_filter.status == (CallStatus.FAILED,)
+    where = within(
+        CallRow, id=call_filter.call_id, run_id=call_filter.run_id, parent=call_filter.parent
+    )
+    processor, socket = call_filter.processor, call_filter.socket
+    if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:
+        where.append(is_named)
+    else:
+        where += within(
+            CallRow, network="" if is_failed else network, processor=processor, socket=socket
+        )
+        if network and is_failed:  # by its index, SQLite would read all calls of the network
+            where.append(CallRow.network.concat("") == network)
+    where += _statuses(call_filter.status) + _ran_by(call_filter) + _own_work(call_filter)
+    if call_filter.parent:
+        where.append(SQL("parent <> ''"))
+    where += _period(call_filter)
+    if call_filter.text:
+        where.append(_mentions(call_filter.text))
+    if call_filter.tags:
+        return calls_tagged(database, call_filter.tags, where)
+    return where or [SQL("1 = 1")]
+
+
+def _period(call_filter: CallFilter) -> list[Any]:
+    """Return the conditions for `since` and `until`; a failure counts from its end, which may come days later."""
+    is_failed = call_filter.status == (CallStatus.FAILED,)
+    time = CallRow.finished_at if is_failed else CallRow.at
+    where = [time >= call_filter.since] if call_filter.since else []
+    where += [time < call_filter.until] if call_filter.until else []
+    # SQLite uses a partial index only for queries that repeat its condition.
+    return [*where, SQL("status = 'failed'")] if where and is_failed else where
+
+
+def _own_work(call_filter: CallFilter) -> list[Any]:
+    """Return the condition that leaves out relays, and among failures those that repeat one of a step."""
+    if call_filter.all_records or call_filter.call_id:
+        return []
+    is_failed = call_filter.status == (CallStatus.FAILED,)
+    return [SQL(f"NOT {FAILS_WITH_STEP}") if is_failed else IS_CALL]
+
+
+def _ran_by(call_filter: CallFilter) -> list[Any]:
+    where = [CallRow.version == call_filter.version] if call_filter.version else []
+    if names := call_filter.ran_by:
+        address = CallRow.network.concat("/").concat(CallRow.processor)
+        where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
+        where.append(address.in_([*map("/".join, names)]))
+    return where
+
+
+def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:
+    """Return the condition on the status, in the form that the partial index supports."""
+    if not statuses:
+        return []
+    rest = [] if CallStatus.FINISHED in statuses else [SQL(IS_UNFINISHED)]
+    return [CallRow.status.in_(list(statuses)), *rest]
+
+
+def _mentions(text: str) -> Any:
+    """Return the condition that a call's id or error contains this text, ignoring case."""
+    return CallRow.id.contains(text) | CallRow.error.contains(text)
