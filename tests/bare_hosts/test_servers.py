@@ -127,7 +127,9 @@ def test_postgres_returns_after_a_kill_and_an_installation_starts_it(
     until(lambda: site.sh("h1", _SERVER_PIDS) != before and is_ready(), "Postgres returns")
     site.sh("h1", "systemctl stop 'postgresql@*'")
     assert not is_ready()
-    admin.run("host", "install", "@all", "--servers", ALIAS)
+    refused = admin.attempt("host", "install", "@all", "--servers", ALIAS)
+    assert "flowctl host install HOST --servers HOST" in refused.stderr
+    admin.run(*INSTALL)
     assert is_ready()
 
 

@@ -116,7 +116,8 @@ def _find_targets(
         try:
             return _find_targets(session, words, how, has_cluster=True)
         except Unavailable as error:
-            error.remedy = f"only the database knows {groups[0]}; {_START_SERVERS}"
+            command = "flowctl host install HOST --servers HOST"
+            error.remedy = f"only the database knows {groups[0]}; to start it, run: {command}"
             raise
     if session.settings.shared:
         with suppress(FlowError), session.control(allow_newer=True) as control:

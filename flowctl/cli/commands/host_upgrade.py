@@ -41,15 +41,16 @@ def upgrade(
     version returns to its earlier one, unless a migration excludes that, and the remaining hosts keep theirs.
     """
     session = session_of(ctx)
+    words = hosts or ["@all"]
     with session.control(allow_older=True) as control:
-        targets = host_commands.find_targets(control, hosts or ["@all"], {"key": key, "path": path})
+        targets = host_commands.find_targets(control, words, {"key": key, "path": path})
         host_commands.check_owner(control)
         _confirm_migration(session, control, yes=yes)
         wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
         with host_commands.start_progress(session, targets) as progress:
             found = Upgrade(control, wheels, progress.report).run(targets, progress.end)
         found = host_records.with_schedulers(control, found)
-        for name in () if hosts else host_records.unlisted_agents(control):
+        for name in host_records.unlisted_agents(control) if "@all" in words else ():
             warning = f"agent {name} is not on the list of hosts, and was not upgraded"
             print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
     host_commands.show_outcomes(session, found)

@@ -51,18 +51,13 @@ def known_addresses(control: Control) -> list[HostAddress]:
     return [found[name] for name in sorted(found)]
 
 
-def personal_addresses(settings: Settings) -> list[HostAddress]:
-    """Return the hosts that this user has installed for the current context; this needs no database."""
-    return list(map(_address, _entries(settings)))
-
-
 def resolve_addresses(control: Control, words: Sequence[str]) -> list[HostAddress]:
     """Return the addresses of hosts: the recorded ones, else as given.
 
     Raises:
         InvalidInput: one is given twice, or looks like an SSH option.
     """
-    on_record = [*known_addresses(control), *personal_addresses(control.settings)]
+    on_record = [*known_addresses(control), *map(_address, _entries(control.settings))]
     return resolve_among(words, on_record)
 
 

@@ -10,11 +10,10 @@ from collections.abc import Mapping, Sequence
 from flowctl.config import toml_source
 from flowctl.config.settings import Settings
 from flowctl.config.toml_source import Written
-from flowctl.errors import NotFound, Unavailable
+from flowctl.errors import NotFound
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses
-from flowctl.services.hosts.addresses import HostAddress
 
 FILE = "hosts.toml"
 ALL = "all"
@@ -61,26 +60,6 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
             seen.add(word)
             waiting = [*_hosts(control, word[1:], groups), *waiting]
     return list(found.values())
-
-
-def members_without_cluster(words: Sequence[str], known: Sequence[HostAddress]) -> list[str]:
-    """Do the same as `members` while the database is unavailable; `@all` then means the `known` hosts.
-
-    Raises:
-        Unavailable: a group cannot be resolved without the database.
-    """
-    found: list[str] = []
-    for word in words:
-        if word == f"@{ALL}" and known:
-            found += [host.address for host in known]
-        elif word.startswith("@"):
-            raise Unavailable(
-                f"the database does not answer, so the hosts of {word} are unknown",
-                remedy="name the host of the servers instead: flowctl host install HOST --servers HOST",
-            )
-        else:
-            found.append(word)
-    return found
 
 
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:

@@ -139,13 +139,24 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
 
 
 def _release_keys(control: Control, calls: Sequence[Call]) -> None:
-    """Free the keys of calls that stay on record, as their deletion would; not if a retry has done their work."""
+    """Free the keys of calls that stay on record, as their deletion would; not while a retry may do their work."""
+    firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
     by_network = defaultdict[str, list[Call]](list)
-    places = renamed_queues.present_sockets(control, calls)
-    for call in replays.not_replayed(control, calls):
+    places = renamed_queues.present_sockets(control, firsts)
+    for call in firsts:
         by_network[places[call.id][0]].append(call)
     for network, some in by_network.items():
         control.store.traffic.keys.release(network, some)
+
+
+def _first_attempt(control: Control, call: Call) -> Call:
+    """Return the failure that a call retries in its run, through all earlier retries; else the call itself."""
+    while call.replays:
+        earlier = control.store.traffic.calls.ended_calls([call.replays])
+        if not earlier or earlier[0].run_id != call.run_id:
+            break
+        call = earlier[0]
+    return call
 
 
 def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:

@@ -133,6 +133,7 @@ class Canvases:
             status = CallStatus.SUPERSEDED
             report.call = structs.replace(report.call, status=status, failure=None, outputs=0)
             report.outgoing = ()
+            report.sent = ()
             report.events = ()
             report.pointer = ""
 

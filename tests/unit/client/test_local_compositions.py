@@ -142,10 +142,11 @@ def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
         return read_report(*arguments)
 
     monkeypatch.setattr(canvas_steps, "_fail_canvas", read_after_a_retry)
-    shop.app.plug(shop.checkout, shop.report, on="error")
+    shop.app.plug(shop.checkout, shop.report, on="error", delay="1m")
     with LocalFlow() as flow:
         handle = shop.checkout.send(shop.Order(1, ["pot", "tea"]))
         assert handle.result() == "1: 5.5"
+        flow.advance("2m")
         assert (flow.results(shop.report), flow.failures()) == ([], [])
         assert is_done(flow, handle)
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.errors import Misconfigured, NotFound, Unavailable
+from flowctl.errors import Misconfigured, NotFound
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses, host_records
 from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_groups import members, members_without_cluster
+from flowctl.services.hosts.host_groups import members
 from tests import stores
 from tests.screen import home
 
@@ -62,13 +62,6 @@ def test_a_file_with_another_value_names_its_line(control: Control) -> None:
     declare(control, 'web = ["w1"]\ngpu = "w2"\n')
     with pytest.raises(Misconfigured, match=r'hosts.toml:2: group "gpu" is not a list of hosts'):
         members(control, ["@web"])
-
-
-def test_without_the_database_all_means_the_hosts_of_this_user(control: Control) -> None:
-    known = addresses.personal_addresses(control.settings)
-    assert sorted(members_without_cluster(["@all"], known)) == ["h2", "root@10.0.0.1:2222"]
-    with pytest.raises(Unavailable, match="the hosts of @gpu are unknown"):
-        members_without_cluster(["@gpu"], known)
 
 
 def test_a_running_agent_that_no_host_has_is_named(control: Control) -> None:

@@ -163,10 +163,10 @@ def test_a_purged_run_is_cancelled_because_undo_would_return_it(me: Control) -> 
     assert dropped(me, run, []) == {run}
 
 
-def fail(me: Control, run: str, id_: str) -> Call:
+def fail(me: Control, run: str, id_: str, **fields: str) -> Call:
     """Record that a sent call has failed without a dead letter."""
     done = stores.finished_commit(
-        id_, run_id=run, parent=run, socket="store.save", status=CallStatus.FAILED
+        id_, run_id=run, parent=run, socket="store.save", status=CallStatus.FAILED, **fields
     )
     me.store.traffic.recorder.commit([done])
     return me.store.traffic.calls.get(id_)
@@ -236,3 +236,13 @@ def test_a_retry_with_a_hidden_link_is_warned_of(me: Control) -> None:
     (hidden,) = replays.retry(me, [fail(me, run, ids[1])], Payload(b'"/approve/fca_***"'))
     assert plain.notes == []
     assert "got one that does not work" in hidden.notes[0]
+
+
+def test_a_key_is_free_once_the_failed_retry_of_its_call_is_removed(me: Control) -> None:
+    run, (call,) = nightly(me, reminder(0, "r-11"))
+    first = fail(me, run, call)
+    (retry,) = replays.retry(me, [first], Payload(b"1"))
+    removed_failures.remove(me, [first])
+    assert nightly(me, reminder(0, "r-11"))[1] == []
+    removed_failures.remove(me, [fail(me, run, retry.id, replays=call)])
+    assert len(nightly(me, reminder(0, "r-11"))[1]) == 1

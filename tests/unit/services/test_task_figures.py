@@ -12,16 +12,17 @@ from msgspec import structs
 from flowctl.graph import cards
 from flowctl.graph.live import STALLED, ProcessorLive, with_state
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, LongCall
 from flowctl.model.cluster.queue_ages import oldest_arrival
 from flowctl.model.cluster.reports import Sample
-from flowctl.model.states import Desired
+from flowctl.model.states import CallStatus, Desired
 from flowctl.presenters.task_loads import TaskTable
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.monitoring import checks, flow_graphs
 from flowctl.services.monitoring.task_loads import TaskMeter, by_urgency
-from tests import sample_applications, screen
+from tests import sample_applications, screen, stores
 from tests.sample_applications import FAILING, HEAVY, UNUSED
 from tests.stores import NOON
 
@@ -146,3 +147,15 @@ def test_the_table_shows_which_task_is_paused(control):
     socket_pauses.write(control, "orders", "tasks.charge", Desired.PAUSED)
     paused = [task for task in TaskMeter().measure(control) if task.paused]
     assert [(task.name, task.verdict) for task in paused] == [("tasks.charge", "paused")]
+
+
+def test_a_failure_is_recent_although_its_call_began_long_ago(control) -> None:
+    stores.apply(control.store, stores.shop())
+    now = control.clock.now()
+    began = dict.fromkeys(("sent_at", "received_at", "started_at"), now - timedelta(hours=1))
+    failure = Failure(type="ValueError", message="the bank is down")
+    late = stores.finished_commit(
+        "late", status=CallStatus.FAILED, failure=failure, finished_at=now, **began
+    )
+    control.store.traffic.recorder.commit([late])
+    assert [count for _, count in checks.recent_failures(control)] == [1]
