@@ -122,7 +122,8 @@ def _find_targets(
     if session.settings.shared:
         with suppress(FlowError), session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, words, how)
-    return host_commands.with_options(addresses.resolve_among(words, ()), how)
+    personal = addresses.personal_addresses(session.settings)
+    return host_commands.with_options(addresses.resolve_among(words, personal), how)
 
 
 def _among(word: str, targets: list[HostAddress]) -> str:

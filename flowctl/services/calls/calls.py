@@ -170,13 +170,12 @@ def reuse_key(
             traffic.retries.restore(again, sent_at=made[0].sent_at)
         ran = {call.id: call.status for call in ended if call.id not in unrun}
         repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
+        # A failure in a cancelled run can no longer be retried.
+        refused = {id_ for id_ in cancelled if ran.get(id_) in (None, CallStatus.FAILED)}
+        refused |= {id_ for id_, status in ran.items() if status is CallStatus.CANCELLED}
         return KeyCheck(
             [message for message in made if message.id not in repeats],
-            [
-                id_
-                for id_ in ids
-                if (ran[id_] is CallStatus.CANCELLED if id_ in ran else id_ in cancelled)
-            ],
+            [id_ for id_ in ids if id_ in refused],
         )
     return KeyCheck(made)
 

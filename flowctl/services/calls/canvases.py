@@ -94,11 +94,16 @@ def send(
     begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
     ended = control.store.traffic.calls.ended_calls(begun.ids()) if options.key else []
-    if len(ended) == len(payloads) > 0 and all(
-        call.status is CallStatus.CANCELLED for call in ended
-    ):
+    if len(ended) == len(payloads) > 0 and all(_is_cancelled(control, call) for call in ended):
         raise cancelled_key(ended[0].id)
     return begun.ids()
+
+
+def _is_cancelled(control: Control, call: Call) -> bool:
+    """Return whether a canvas was cancelled, also after it had failed."""
+    if call.status is CallStatus.FAILED:
+        return bool(control.store.traffic.cancels.are_dropped([call.run_id], network=call.network))
+    return call.status is CallStatus.CANCELLED
 
 
 def prepare(

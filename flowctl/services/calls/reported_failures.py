@@ -97,7 +97,7 @@ def refuse_left_steps(control: Control, call: Call) -> None:
 
 
 def _give_up_first(call: Call) -> str:
-    return f"to send it again, which repeats all steps, first end this run: flowctl cancel --run {call.run_id}"
+    return f"to send it again, which repeats all steps and needs a new key, first end this run: flowctl cancel --run {call.run_id}"
 
 
 def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -198,7 +198,7 @@ def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:
     """Return the calls that have failed only with some of these steps, at all levels of their compositions."""
     retries = control.store.traffic.retries
     ids = [step.id for step in steps]
-    breakages = retries.breakages(causes=[*ids, *retries.find_reports((), ids)])
+    breakages = retries.breakages(causes=[*ids, *retries.find_reports(ids, ids)])
     canvases = sorted({breakage.pointer.canvas for breakage in breakages})
     ended = control.store.traffic.calls.ended_calls(canvases)
     return [call for call in ended if call.fails_with_step]

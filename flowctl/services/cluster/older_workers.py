@@ -35,6 +35,6 @@ def refuse(control: Control, reason: str) -> None:
     """Raise `Refused` while such a worker runs or can start; `reason` says what it would do."""
     if control.store.upgrades.has_older_processes():
         raise Refused(
-            f"nothing was changed, because agents or workers of 0.5.0 remain, which would {reason}",
+            f"nothing was changed, because daemons or workers of 0.5.0 remain, which would {reason}",
             remedy="complete the upgrade, and remove agents that are gone with `flowctl agent rm`",
         )

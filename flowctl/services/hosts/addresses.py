@@ -51,13 +51,28 @@ def known_addresses(control: Control) -> list[HostAddress]:
     return [found[name] for name in sorted(found)]
 
 
+def listed_addresses(control: Control) -> list[HostAddress]:
+    """Return the `known_addresses` without those that only a personal file of 0.5.0 has, once the cluster has a list.
+
+    A colleague may have removed such a host, and given it to another cluster.
+    """
+    known = known_addresses(control)
+    listed = {host.name for host in control.store.hosts.hosts()} if has_list(control) else set()
+    return [host for host in known if host.name in listed] if listed else known
+
+
+def personal_addresses(settings: Settings) -> list[HostAddress]:
+    """Return the logins and folders that this user has used in the current context; this needs no database."""
+    return list(map(_address, _entries(settings)))
+
+
 def resolve_addresses(control: Control, words: Sequence[str]) -> list[HostAddress]:
     """Return the addresses of hosts: the recorded ones, else as given.
 
     Raises:
         InvalidInput: one is given twice, or looks like an SSH option.
     """
-    on_record = [*known_addresses(control), *map(_address, _entries(control.settings))]
+    on_record = [*known_addresses(control), *personal_addresses(control.settings)]
     return resolve_among(words, on_record)
 
 

@@ -65,7 +65,7 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
     if group in groups:
         return groups[group]
-    known = addresses.known_addresses(control)
+    known = addresses.listed_addresses(control)
     if group == ALL and known:
         return [host.address for host in known]
     labels = {name: agent.labels for name, agent in control.store.hosts.agents().items()}

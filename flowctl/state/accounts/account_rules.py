@@ -564,6 +564,8 @@ _allow_callers("dropped")
 # Senders look whether processes of the previous release run.
 _allow_callers("agent", privileges="SELECT (version, status, heartbeat_at)")
 _allow_callers("worker_report", privileges="SELECT (expires_at, release_expires_at)")
+_allow_callers("lease", privileges="SELECT (name, holder, expires_at)")
+_allow_callers("scheduler", privileges="SELECT (holder)")
 _allow_callers("name_change")
 _allow_callers("reused_key")
 _allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")

@@ -8,7 +8,7 @@ from flowctl.model.cluster.fleet import PREVIOUS, Worker
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import bump_revision, lock_desired_state, record, select, update
 from flowctl.state.db.tables import AgentRow, WorkerRow
-from flowctl.state.db.traffic_tables import WorkerReportRow
+from flowctl.state.db.traffic_tables import LeaseRow, SchedulerRow, WorkerReportRow
 
 
 class Upgrades(Repository):
@@ -16,16 +16,23 @@ class Upgrades(Repository):
 
     @reading
     def has_older_processes(self) -> bool:
-        """Return whether a worker of 0.5.0 runs, or an agent of it is recorded: a stopped one may return."""
+        """Return whether a worker of 0.5.0 runs, its scheduler leads, or its agent is recorded: that may return."""
         database = self.database.unlimited
         if database.is_older:
             return True
         now = database.clock.now()
         report = WorkerReportRow
         workers = (report.expires_at > now, report.release_expires_at != report.expires_at)
+        # Schedulers of 0.5.0 have no record. They end expired and orphaned calls, also the steps of compositions.
+        leader = (
+            LeaseRow.name == "leader",
+            LeaseRow.expires_at > now,
+            LeaseRow.holder.not_in(SchedulerRow.select(SchedulerRow.holder)),
+        )
         return bool(
             select(database, [AgentRow.version], AgentRow.version == PREVIOUS, limit=1)
             or select(database, [report.expires_at], *workers, limit=1)
+            or select(database, [LeaseRow.name], *leader, limit=1)
         )
 
     @writing

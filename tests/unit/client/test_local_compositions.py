@@ -12,7 +12,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress, missing_calls
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
@@ -164,6 +164,15 @@ def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, 
     shop.checkout.options(key="one").send(shop.Order(1, ["pot"]))
     removed_failures.remove(flow._control, errors(flow))
     assert shop.checkout.options(key="one").call(shop.Order(1, ["tea"])) == "1: 4.5"
+
+
+def test_the_key_of_a_failure_in_a_cancelled_run_is_refused(flow, shop):
+    keyed = shop.checkout.options(key="one")
+    handle = keyed.send(shop.Order(1, ["pot"]))
+    flow.failures()
+    cancellations.request_run(flow._control, handle.id)
+    with pytest.raises(Refused, match="cancelled"):
+        keyed.send(shop.Order(1, ["tea"]))
 
 
 def test_a_cancelled_task_cancels_its_composition(flow, shop):

@@ -117,6 +117,7 @@ def test_hosts_are_found_before_the_migration_and_shared_by_it(tmp_path: Path) -
         assert members(control, ["@all"]) == ["elsewhere", "ann@h1:2222"]
         migrate(control)
         assert [host.name for host in control.store.hosts.hosts()] == ["h1:2222"]
+        assert members(control, ["@all"]) == ["ann@h1:2222"]
 
 
 @pytest.mark.parametrize(
