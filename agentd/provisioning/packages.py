@@ -168,7 +168,8 @@ class CodePackages:
         selection = (found.tool.value, found.project, project.extras, project.groups)
         allowed = tuple(project.allowed) if found.is_locked else ()
         digest = hashlib.sha256(repr((selection, found.settings, lines, allowed)).encode())
-        for file in _source_files(self._checkout, skipped=()) if project.needs_tool else ():
+        may_find_files = project.needs_tool or found.uv_folder
+        for file in _source_files(self._checkout, skipped=()) if may_find_files else ():
             if file.name.endswith(_DISTRIBUTIONS):
                 digest.update(bytes(file.relative_to(self._checkout)) + file.read_bytes())
         for path in sorted({*found.installed, *found.compiled, *found.dynamic}):

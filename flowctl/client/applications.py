@@ -50,6 +50,10 @@ class ApplicationCluster(ABC, Generic[App]):
     def names(self, app: App) -> tuple[str, str]:
         """Return the network that the settings of an application choose, and its own name; both may be empty."""
 
+    @abstractmethod
+    def defines(self, app: App, task: str) -> bool:
+        """Return whether the code of the sender has a task, and not only its name."""
+
     @property
     def session(self) -> ClientSession:
         """The session of this process, from flowctl's settings.
@@ -125,16 +129,18 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
+        homes = [os.environ.get(cluster_use.PARENT_NETWORK, ""), name_of(title)]
         found = list(networks)
-        if len(found) > 1:
+        # Another network with a task that the sender defines is a copy, such as staging with newer code.
+        is_own_task = self.defines(app, task) and not networks.keys().isdisjoint(homes)
+        if len(found) > 1 and not is_own_task:
             found = [
                 name for name in found if any(s.spec.task == task for s in networks[name].values())
             ] or found
         if len(found) == 1:
             return found[0]
-        for preferred in (os.environ.get(cluster_use.PARENT_NETWORK), name_of(title)):
-            if preferred and preferred in found:
-                return preferred
+        if home := next((name for name in homes if name in found), ""):
+            return home
         raise InvalidInput(
             f"several networks have a {self.framework.title()} application ({', '.join(sorted(found))}); choose one with "
             f"FLOWCTL_NETWORK, or with {self.network_setting}"

@@ -24,7 +24,7 @@ def add(found: Dependencies) -> None:
     for folder in dict.fromkeys((found.top, ".")):
         if places := uv_places(found, folder):
             found.uv_folder = folder
-            found.settings["indexes"] = places
+            found.settings["uv pip"] = _uv_settings(found, folder)
             found.addresses += sorted(set(unlocked.addresses(places)) - set(found.addresses))
             if found.file and found.tool in (Tool.PIP, Tool.ANY):
                 found.tool = Tool.UV_PIP
@@ -32,8 +32,13 @@ def add(found: Dependencies) -> None:
 
 
 def uv_places(found: Dependencies, folder: str) -> Table:
-    """Return the settings by which `uv pip` finds packages in a folder."""
-    own = found.table(posixpath.normpath(f"{folder}/uv.toml"))
-    settings = own or dig(found.table(pyproject.file_in(folder)), "tool", "uv")
+    """Return the settings by which `uv pip` finds packages in a folder; it never searches an explicit index."""
+    settings = _uv_settings(found, folder)
     merged = {**settings, **dig(settings, "pip")}
-    return {key: merged[key] for key in _PLACES if key in merged}
+    merged["index"] = [item for item in merged.get("index", ()) if not item.get("explicit")]
+    return {key: merged[key] for key in _PLACES if merged.get(key)}
+
+
+def _uv_settings(found: Dependencies, folder: str) -> Table:
+    own = found.table(posixpath.normpath(f"{folder}/uv.toml"))
+    return own or dig(found.table(pyproject.file_in(folder)), "tool", "uv")

@@ -32,7 +32,7 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
     A selected network that contains something else is never replaced. A renamed network keeps its application.
 
     Raises:
-        Refused: the selected network may have another application, and the one of its own name exists.
+        Refused: the selected network may have another application.
     """
     existing = {network.name for network in control.store.flows.networks()}
     applied = _applied(control, source)
@@ -53,7 +53,7 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
     if selected and selected != chosen and not found.is_chosen:
         if selected in certain or selected not in existing:
             chosen = selected
-        elif selected in applied and chosen in existing:
+        elif selected in applied:
             lost = first_of(sorted(applied[selected].tasks - own))
             raise Refused(
                 f"the selected network {selected} may be another application: {source.application} lacks {lost}",

@@ -414,3 +414,13 @@ def test_a_lock_with_versions_for_several_pythons_is_named() -> None:
 @pytest.mark.parametrize("text", ["3.12\n", "# pinned\ncpython@3.12.4\n"])
 def test_the_file_python_version_is_preferred(text: str) -> None:
     assert preferred_python(source(), {".python-version": text}.get) == "3.12"
+
+
+def test_only_an_index_that_uv_searches_takes_a_requirements_file_from_pip() -> None:
+    index = '[[index]]\nname = "test"\nurl = "https://example.org/simple"\n'
+    files = {"requirements.txt": "web"}
+    assert read(files | {"uv.toml": f"{index}explicit = true"}).tool is Tool.PIP
+    plain = read(files | {"uv.toml": index})
+    constrained = read(files | {"uv.toml": f'constraint-dependencies = ["web<2"]\n{index}'})
+    assert plain.tool is Tool.UV_PIP
+    assert plain.settings != constrained.settings

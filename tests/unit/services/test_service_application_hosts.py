@@ -270,8 +270,7 @@ def test_another_project_with_the_same_module_is_not_replaced(
     enter("billing", "billing", "billing.invoice")
     applying.carry_out(control, [planned(control)])
     enter("shop", "shop", "shop.mail")
-    plan = planned(control, "billing")
-    assert plan.recipe.spec.name == "shop"
+    plan = planned(control)
     assert not [text for text in plan.warnings if "fire in both" in text]
     applying.carry_out(control, [plan])
     with pytest.raises((Refused, RecipeError), match="network billing may be another application"):
