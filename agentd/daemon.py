@@ -63,6 +63,8 @@ SPARE_INTERVAL = 2.0
 """Seconds between checks whether a spare worker is needed, and runs."""
 PRUNE_INTERVAL = 3600.0
 """Seconds between removals of unused environments."""
+START_POLL = 0.01
+"""Seconds between checks whether the preloaded process can fork the workers that wait for it."""
 _FLUSH_TIMEOUT = 5.0
 
 
@@ -106,6 +108,8 @@ class Daemon:
         self._next_touch = self._next_spare = 0.0
         self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
+        self._starts: list[StartWorker] = []
+        """Workers that wait for the preloaded process."""
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)
 
     def run(self) -> int:
@@ -130,12 +134,13 @@ class Daemon:
         self._handle(found)
 
     def _run_once(self) -> None:
+        self._start_waiting()
         wait = self._next_tick - self._clock.monotonic()
         if wait <= 0:
             self._tick()
             return
         try:
-            item = self._inbox.get(timeout=wait)
+            item = self._inbox.get(timeout=min(wait, START_POLL) if self._starts else wait)
         except Empty:
             return
         if isinstance(item, StatusFileChanged):
@@ -174,13 +179,15 @@ class Daemon:
     def _execute(self, command: Command) -> None:
         match command:
             case StartWorker():
-                self._start(command)
+                self._starts.append(command)
+                self._start_waiting()
             case DrainWorker() | CutWorkerShort() | KillWorker():
                 self._end(command)
             case UpdateProject() | OfferCanary() | RecordIdle():
                 self._write(command)
             case BuildEnvironment() | BuildCanary():
                 self._builders.build(command)
+                self._worker_processes.prepare_starts()
             case WatchQueues(key, queues):
                 self._watcher.watch_queues(key, queues)
             case Exit():
@@ -207,6 +214,10 @@ class Daemon:
             case KillWorker(key):
                 _log.warning("killing the worker of %s", key)
                 self._worker_processes.kill(key)
+
+    def _start_waiting(self) -> None:
+        while self._starts and self._worker_processes.prepare_starts():
+            self._start(self._starts.pop(0))
 
     def _start(self, command: StartWorker) -> None:
         answer = self._worker_processes.start(command)

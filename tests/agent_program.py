@@ -22,4 +22,5 @@ if __name__ == "__main__":
         str(Path(__file__).with_name("fake_worker.py")),
         sys.argv[1],
     )
+    agentd.PRELOADED = ()  # type: ignore[assignment]
     agentd.main(sys.argv[2:])

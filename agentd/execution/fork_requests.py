@@ -9,17 +9,26 @@ from flowctl.model.networks.flow import ProcessorSpec
 MAX_REQUEST = 65536
 READY = b"ready"
 """What the preloaded process sends when it can fork workers."""
+UNKNOWN = b"unknown"
 PADDING = 4096
 """Bytes of the argument that makes room for the arguments of workers."""
 
 
-class ForkRequest(msgspec.Struct, frozen=True):
-    """Fork a spare worker."""
+class ForkRequest(msgspec.Struct, frozen=True, tag=True):
+    """Fork a worker; the answer is its process ID."""
 
     agent: str
     token: str
     python: str
     """The interpreter of its spare executor; empty for none."""
+    log: str = ""
+    """The log of the deployment that it gets at once; empty for a spare worker, which prepares meanwhile."""
+
+
+class ExitRequest(msgspec.Struct, frozen=True, tag=True):
+    """Tell the exit code of a worker that has ended; the answer is `UNKNOWN` if another process forked it."""
+
+    pid: int
 
 
 class BeginRequest(msgspec.Struct, frozen=True):

@@ -8,19 +8,34 @@ import socket
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
-from agentd.execution.fork_requests import PADDING, READY, BeginRequest, ForkRequest, allows_spare
+from agentd.execution.fork_requests import (
+    PADDING,
+    READY,
+    UNKNOWN,
+    BeginRequest,
+    ExitRequest,
+    ForkRequest,
+    allows_spare,
+)
 from agentd.host.processes import prefer_for_killing
 from agentd.machine.daemon_actions import StartWorker
 from agentd.machine.inputs import Key
+from flowctl.clock import SystemClock
 
 _log = logging.getLogger(__name__)
-TIMEOUT = 2.0
-"""Seconds that the process may take to fork."""
+_now = SystemClock.monotonic
+TIMEOUT = 4.0
+"""Seconds that the process may take to answer."""
+LOAD_TIMEOUT = 30.0
+"""Seconds for which workers wait until it has imported their modules."""
+RETRY_AFTER = 30.0
+"""Seconds between two starts of a process that never became ready."""
 
 
 class SpareWorker(NamedTuple):
@@ -61,16 +76,25 @@ class PreloadedProcess:
         self._process: subprocess.Popen[bytes] | None = None
         self._connection: socket.socket | None = None
         self._is_ready = False
+        self._started_at = -inf
+        self._installed = _installation()
 
     def prepare(self) -> None:
-        """Start the process if it does not run.
-
-        Raises:
-            OSError: it cannot be started.
-        """
-        if self._process is not None and self._process.poll() is None:
+        """Start the process if it does not run, or if flowctl was installed again since its start."""
+        installed = _installation()
+        if self._process and self._process.poll() is None and installed == self._installed:
             return
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        if self._started_at + RETRY_AFTER > _now() and not self._is_ready:
+            return
+        self.close()
+        self._installed, self._started_at, self._is_ready = installed, _now(), False
+        try:
+            self._start()
+        except OSError as error:
+            self._give_up(error)
+
+    def _start(self) -> None:
+        self._connection, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             self._process = subprocess.Popen(
                 [*self._program, "-" * PADDING],
@@ -80,13 +104,28 @@ class PreloadedProcess:
                 start_new_session=True,
             )
         prefer_for_killing(self._process.pid)
-        self._connection, self._is_ready = ours, False
 
-    def fork(self, agent: str, python: str) -> SpareWorker | None:
-        """Start a spare worker, with an executor on `python` if given; None if this is not possible now."""
-        if self._connection is None:
+    def is_loading(self) -> bool:
+        """Return whether the process still imports the modules, and is worth waiting for."""
+        if self._connection is None or self._is_ready:
+            return False
+        self._connection.settimeout(0.0)
+        try:
+            self._is_ready = self._connection.recv(len(READY)) == READY
+        except BlockingIOError:
+            return _now() < self._started_at + LOAD_TIMEOUT
+        except OSError as error:
+            self._give_up(error)
+            return False
+        if not self._is_ready:
+            self._give_up("the preloaded process has ended")
+        return False
+
+    def fork(self, agent: str, python: str, log: str = "") -> SpareWorker | None:
+        """Start a worker, as `ForkRequest` describes; None if this is not possible now."""
+        if self.is_loading() or self._connection is None or not self._is_ready:
             return None
-        request = ForkRequest(agent, secrets.token_hex(16), python)
+        request = ForkRequest(agent, secrets.token_hex(16), python, log)
         with ExitStack() as opened:
             try:
                 ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -94,13 +133,8 @@ class PreloadedProcess:
                 opened.enter_context(ours)
                 with theirs:
                     pid = self._request_fork(self._connection, request, theirs)
-            except BlockingIOError:
-                return None  # it still imports the modules
             except OSError as error:
-                _log.warning("cannot fork a worker, so it starts as a new program: %s", error)
-                self.close()
-                return None
-            if not pid:
+                self._give_up(error)
                 return None
             opened.pop_all()
         return SpareWorker(pid, request.token, python, ours)
@@ -108,13 +142,23 @@ class PreloadedProcess:
     def _request_fork(
         self, connection: socket.socket, request: ForkRequest, line: socket.socket
     ) -> int:
-        """Return the process ID of the new worker; 0 if the process has ended."""
-        if not self._is_ready:
-            connection.settimeout(0.0)
-            self._is_ready = connection.recv(len(READY)) == READY
-        connection.settimeout(TIMEOUT)
-        socket.send_fds(connection, [msgspec.json.encode(request)], [line.fileno()])
-        return int(connection.recv(32) or 0)
+        """Return the process ID of the new worker."""
+        return int(_ask(connection, request, [line.fileno()]))
+
+    def exit_code(self, pid: int) -> int | None:
+        """Return the exit code of a worker that has ended; None if this process did not fork it."""
+        if self._connection is None or not self._is_ready:
+            return None
+        try:
+            answer = _ask(self._connection, ExitRequest(pid))
+        except OSError:
+            self.close()  # a late answer would be taken for that of the next request
+            return None
+        return None if answer == UNKNOWN else int(answer)
+
+    def _give_up(self, why: object) -> None:
+        _log.warning("cannot fork workers, so they start as new programs: %s", why)
+        self.close()
 
     def close(self) -> None:
         """End the process; `prepare` starts another."""
@@ -127,22 +171,39 @@ class PreloadedProcess:
             self._process = None
 
 
-class SpareWorkers:
-    """Keeps one spare worker ready for the next message of an idle deployment."""
+def _ask(
+    connection: socket.socket, request: ForkRequest | ExitRequest, descriptors: Sequence[int] = ()
+) -> bytes:
+    connection.settimeout(TIMEOUT)
+    socket.send_fds(connection, [msgspec.json.encode(request)], descriptors)
+    if not (answer := connection.recv(32)):
+        raise ConnectionError("the preloaded process has ended")
+    return answer
+
+
+def _installation() -> tuple[int, int] | None:
+    """Return a value that changes when an installer replaces the files of this program."""
+    try:
+        status = Path(__file__).stat()
+    except OSError:
+        return None
+    return status.st_ino, status.st_mtime_ns
+
+
+class ForkedWorkers:
+    """Forks the workers of an agent, and keeps a spare one for the next message of an idle deployment."""
 
     def __init__(self, preloaded: PreloadedProcess, agent: str) -> None:
-        self._preloaded, self._agent = preloaded, agent
+        self.preloaded = preloaded
+        self._agent = agent
         self._spare: SpareWorker | None = None
         self._keys: set[Key] = set()
-        """Deployments whose next worker is forked, as a message will wait for it."""
+        """Deployments whose next worker is the spare one, as a message will wait for it."""
 
     def expect(self, key: Key) -> None:
         """Prepare to start a worker for this deployment at any time."""
         self._keys.add(key)
-        try:
-            self._preloaded.prepare()
-        except OSError as error:
-            _log.warning("cannot prepare the start of workers: %s", error)
+        self.preloaded.prepare()
 
     def keep(self, python: str | None) -> None:
         """Have a spare worker, whose executor runs on `python` if that is not empty; with None, have none."""
@@ -150,19 +211,19 @@ class SpareWorkers:
             self._spare.dismiss()
             self._spare = None
         if self._spare is None and python is not None:
-            self._spare = self._preloaded.fork(self._agent, python)
+            self.preloaded.prepare()
+            self._spare = self.preloaded.fork(self._agent, python)
 
-    def take(self, command: StartWorker) -> SpareWorker | None:
+    def take(self, command: StartWorker, log: Path) -> SpareWorker | None:
         """Return a worker for a deployment; None if it must be started as a program."""
-        key, spec = command.key, command.assignment.processor.spec
-        if key not in self._keys:
-            return None
-        self._keys.remove(key)  # if it crashes, its successor is our child: we see why
-        spare, self._spare = self._spare, None
-        if spare and not spare.has_ended():
-            return spare
-        if spare:
-            spare.dismiss()
-        return self._preloaded.fork(
-            self._agent, command.environment.python if allows_spare(spec) else ""
-        )
+        python = ""
+        if command.key in self._keys:
+            self._keys.remove(command.key)
+            spare, self._spare = self._spare, None
+            if spare and not spare.has_ended():
+                return spare
+            if spare:
+                spare.dismiss()
+            if allows_spare(command.assignment.processor.spec):
+                python = command.environment.python
+        return self.preloaded.fork(self._agent, python, str(log))

@@ -29,6 +29,7 @@ from agentd.execution.os_user import remove_scratch
 from agentd.host import gpu_assignments, processes
 from agentd.host.processes import Identity
 from agentd.machine.daemon_actions import RecordIdle, StartWorker, UpdateProject
+from agentd.machine.exit_reasons import truncate
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,
     Adopted,
@@ -41,7 +42,7 @@ from agentd.machine.inputs import (
     WorkerGone,
     WorkerReport,
 )
-from agentd.supervisor.preloaded_process import PreloadedProcess, SpareWorker, SpareWorkers
+from agentd.supervisor.preloaded_process import ForkedWorkers, PreloadedProcess, SpareWorker
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from agentd.system import linux
 from agentd.worker.call.status_file import read_status
@@ -78,6 +79,7 @@ class Process:
 
     name: str
     key: Key
+    pid: int
     pidfd: int
     token: str
 
@@ -108,7 +110,7 @@ class WorkerProcesses:
         self._registry = WorkerRegistry(self.folder)
         self._processes: dict[Key, Process] = {}
         forking = PreloadedProcess(preloaded, self._environment)
-        self._spares = SpareWorkers(forking, agent) if preloaded else None
+        self._forks = ForkedWorkers(forking, agent) if preloaded else None
 
     def recover(self) -> Iterator[Adopted | WorkerGone | IdleRecovered]:
         """Yield the workers started before this agent restarted, and supervise those that run."""
@@ -133,7 +135,9 @@ class WorkerProcesses:
             return WorkerGone(entry.key, entry.name)
         if entry.identity is None:
             self._registry.write(msgspec.structs.replace(entry, identity=identity))
-        self._processes[entry.key] = Process(entry.name, entry.key, pidfd, entry.token)
+        self._processes[entry.key] = Process(
+            entry.name, entry.key, identity.pid, pidfd, entry.token
+        )
         version = entry.version
         if processes.has_lost_tmp(entry.token):
             _log.warning("worker %s is replaced: its temporary folder was removed", entry.name)
@@ -166,11 +170,16 @@ class WorkerProcesses:
             identity=identity,
         )
 
+    def prepare_starts(self) -> bool:
+        """Begin to import the modules of workers; return False while a start should wait for that."""
+        if self._forks is None:
+            return True
+        self._forks.preloaded.prepare()
+        return not self._forks.preloaded.is_loading()
+
     def start(self, command: StartWorker) -> Started | StartFailed:
         """Start a worker; it is registered before it begins, and with its pid as soon as that is known."""
-        if command.assignment.processor.spec.idle_after and not command.restarts:
-            self._prepare(command.key)  # hosts may have thousands of these
-        spare = self._spares.take(command) if self._spares else None
+        spare = self._forks.take(command, self._log_path(command.name)) if self._forks else None
         entry = RegistryEntry(
             name=command.name,
             key=command.key,
@@ -189,15 +198,16 @@ class WorkerProcesses:
             self._clean_up(command.name, entry.token)
             # It was forked: only our own children wait until we reap them.
             if isinstance(error, ProcessLookupError | ConnectionError):
-                return StartFailed(command.key, "the worker ended while it started")
+                tail = _read_tail(self._log_path(command.name))
+                return StartFailed(command.key, truncate("the worker ended while it started", tail))
             return StartFailed(command.key, f"the worker cannot be started: {error}")
-        self._processes[command.key] = Process(command.name, command.key, pidfd, entry.token)
+        self._processes[command.key] = Process(command.name, command.key, pid, pidfd, entry.token)
         if spare is None:
             self._register_pid(entry, pid)
         return Started(command.key, pid)
 
     def _spawn(self, command: StartWorker, entry: RegistryEntry, spare: SpareWorker | None) -> int:
-        # A message may wait for a spare worker, and no process outlives a power cut.
+        # A message may wait for a forked worker, and no process outlives a power cut.
         self._registry.write(entry, is_durable=spare is None)
         reach("agent.journaled")
         path, log = self._write_assignment(command, entry.token), self._log_path(command.name)
@@ -209,13 +219,13 @@ class WorkerProcesses:
         return pid
 
     def _prepare(self, key: Key) -> None:
-        if self._spares:
-            self._spares.expect(key)
+        if self._forks:
+            self._forks.expect(key)
 
     def keep_spare(self, python: str | None) -> None:
-        """Keep a worker ready for the next message: see `SpareWorkers.keep`."""
-        if self._spares:
-            self._spares.keep(python)
+        """Keep a worker ready for the next message: see `ForkedWorkers.keep`."""
+        if self._forks:
+            self._forks.keep(python)
 
     def _register_pid(self, entry: RegistryEntry, pid: int) -> None:
         try:
@@ -304,6 +314,8 @@ class WorkerProcesses:
         """Reap a worker that has ended and return how."""
         process = self._processes.pop(key)
         code = processes.reap(process.pidfd)
+        if code is None and self._forks:
+            code = self._forks.preloaded.exit_code(process.pid)
         report = read_status(str(self._path(process.name, "status")))
         self._clean_up(process.name, process.token)
         self._remove_containers()

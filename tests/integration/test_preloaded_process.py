@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 
 from agentd.__main__ import PRELOADED
 from agentd.host import processes
+from agentd.supervisor import preloaded_process
 from agentd.supervisor.preloaded_process import PreloadedProcess
 from tests.cluster import has_ended, until
 
@@ -77,6 +79,48 @@ def test_a_worker_that_its_agent_does_not_know_ends(
     monkeypatch.undo()
     preloaded.prepare()
     until(lambda: preloaded.fork("h1", ""), "another process forks").dismiss()
+
+
+def test_the_exit_code_of_a_forked_worker_is_known_once(
+    preloaded: PreloadedProcess, tmp_path: Path
+) -> None:
+    log = tmp_path / "worker.log"
+    failing = until(lambda: preloaded.fork("h1", "", str(log)), "the modules are imported")
+    killed = preloaded.fork("h1", "", str(log))
+    assert killed
+    workers = [psutil.Process(failing.pid), psutil.Process(killed.pid)]
+    failing.begin(tmp_path / "missing.json", log)
+    workers[1].kill()
+    until(lambda: all(map(has_ended, workers)), "both end")
+    killed.dismiss()
+    assert preloaded.exit_code(killed.pid) == -signal.SIGKILL
+    assert preloaded.exit_code(failing.pid) == 1
+    assert preloaded.exit_code(failing.pid) is None
+
+
+def test_workers_are_forked_from_the_files_that_are_installed_now(
+    preloaded: PreloadedProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def parent_of_next_worker() -> int:
+        preloaded.prepare()
+        spare = until(lambda: preloaded.fork("h1", ""), "the modules are imported")
+        with spare.line:
+            return psutil.Process(spare.pid).ppid()
+
+    first = parent_of_next_worker()
+    assert parent_of_next_worker() == first
+    monkeypatch.setattr(preloaded_process, "_installation", lambda: (1, 1))
+    assert parent_of_next_worker() != first
+
+
+def test_no_worker_waits_for_a_process_that_cannot_load(caplog: pytest.LogCaptureFixture) -> None:
+    broken = PreloadedProcess([sys.executable, "-S", "-c", ""], {})
+    broken.prepare()
+    until(lambda: not broken.is_loading(), "it ends")
+    broken.prepare()
+    assert not broken.is_loading(), "it is not started again at once"
+    assert broken.fork("h1", "") is None
+    assert "so they start as new programs" in caplog.text
 
 
 def open_for_writing(pipe: Path) -> bool:

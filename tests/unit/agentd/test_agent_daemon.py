@@ -46,7 +46,7 @@ def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
     key, inbox = Key("shop", "parse.deploy1"), SimpleQueue[QueueItem]()
     worker_processes: Any = SimpleNamespace(
         notify_workers=print, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,
-        start=lambda build: Started(build.key, 7), pidfd=lambda _key: 7,
+        prepare_starts=lambda: True, start=lambda build: Started(build.key, 7), pidfd=lambda _key: 7,
         reap=lambda ended: Exited(ended, 1, "no memory"), keep_spare=lambda _python: None,
     )  # fmt: skip
     watcher: Any = SimpleNamespace(watch=lambda _pidfd, ended: inbox.put(ProcessEnded(ended)))

@@ -28,7 +28,7 @@ class Preloaded:
 
     def prepare(self) -> None: ...
 
-    def fork(self, _agent: str, python: str) -> SpareWorker:
+    def fork(self, _agent: str, python: str, _log: str) -> SpareWorker:
         ours, theirs = socket.socketpair()
         theirs.close()
         with subprocess.Popen([sys.executable, "-S", "-c", ""]) as ended:
