@@ -55,10 +55,10 @@ from flowctl.process import systemd
 
 _log = logging.getLogger(__name__)
 TICK = 0.25
-IDLE_TICK = 1.0
-"""Seconds between ticks while no deployment changes."""
-HEARTBEAT_INTERVAL = 2.0
-"""Seconds between updates of the heartbeat file that workers check."""
+IDLE_TICK = 2.0
+"""Most seconds between ticks while no deployment changes."""
+HEARTBEAT_PAUSE = 1.0
+"""Least seconds between updates of the heartbeat file that workers check; ticks make them."""
 SPARE_INTERVAL = 2.0
 """Seconds between checks whether a spare worker is needed, and runs."""
 PRUNE_INTERVAL = 3600.0
@@ -123,6 +123,7 @@ class Daemon:
         systemd.notify(systemd.READY)
         while self._code is None:
             self._run_once()
+        self._worker_processes.show_watching(is_watching=False)
         systemd.notify(systemd.STOPPING)
         self._state_sync.stop(_FLUSH_TIMEOUT)
         return self._code
@@ -148,8 +149,9 @@ class Daemon:
             return
         self._handle(self._to_input(item))
         if isinstance(item, AssignmentsRead):
-            self._worker_processes.notify_workers()
-        self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
+            self._worker_processes.announce(item)
+        if self._machine.is_changing or not isinstance(item, AssignmentsRead):
+            self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
 
     def _to_input(self, item: Input | ProcessEnded | SignalReceived) -> Input:
         match item:
@@ -254,10 +256,10 @@ class Daemon:
         for changed_inputs in self._builders.changed_inputs(self._machine.deployments):
             self._handle(changed_inputs)
         is_soon = self._machine.is_changing or self._builders.has_failed
-        self._next_tick = now + (TICK if is_soon else IDLE_TICK)
+        self._next_tick = min(now + (TICK if is_soon else IDLE_TICK), self._machine.beat_due)
         self._publish_status()
         if now >= self._next_touch:
-            self._next_touch = now + HEARTBEAT_INTERVAL
+            self._next_touch = now + HEARTBEAT_PAUSE
             self._renew_heartbeat()
         if now >= self._next_spare:
             self._keep_spare(now)
@@ -273,6 +275,7 @@ class Daemon:
 
     def _renew_heartbeat(self) -> None:
         self._blind = not self._worker_processes.renew_heartbeat()
+        self._worker_processes.show_watching(is_watching=self._state_sync.lookout.is_calm)
         self._worker_processes.trim_logs()
         systemd.notify(systemd.WATCHDOG)
         if self._machine.ending:  # its workers finish their calls

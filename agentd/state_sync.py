@@ -22,6 +22,7 @@ import msgspec
 from agentd.containers.engine import engine_name, find_engine
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
+from agentd.lookout import Lookout
 from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
@@ -42,14 +43,14 @@ from flowctl.errors import (
 from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
-from flowctl.model.cluster.requests import FOR_AGENTS, Request
+from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.model.states import AgentStatus, Desired
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
 
 _log = logging.getLogger(__name__)
-POLL, REST = 0.15, 1.0
+POLL, REST = 0.15, 2.0
 """Seconds between reads of the revision: without and with change notifications."""
 REREAD_INTERVAL = 10.0
 """Seconds between reads of unchanged assignments, for each hundred of them."""
@@ -58,6 +59,8 @@ READ_PAUSE_FACTOR = 4.0
 
 A second read may follow at once: the scheduler reacts to a user's change with another one.
 """
+LOOKOUT_INTERVAL = 1.5
+"""Least seconds between two checks of the `Lookout`; each follows a read of the revision."""
 RETRY_INTERVAL = 1.0
 """Seconds between attempts while the database is unavailable."""
 
@@ -104,6 +107,8 @@ class StateSync(threading.Thread):
         self._listed_at = 0.0
         self._reread_after = REREAD_INTERVAL
         self._requested = Desired.RUNNING
+        self.lookout = Lookout(clock)
+        self._lookout_due = 0.0
 
     def send(self, update: Update) -> None:
         """Queue an update; it replaces an older one of the same kind and object."""
@@ -150,6 +155,7 @@ class StateSync(threading.Thread):
             self._report_outage(f"{error}; {error.remedy}" if error.remedy else str(error))
 
     def _report_outage(self, reason: str) -> None:
+        self.lookout.lose_sight()
         if reason != self._outage:
             self._inbox.put(DatabaseUnavailable(reason))
         self._outage, self._listed_at = reason, 0.0
@@ -227,14 +233,22 @@ class StateSync(threading.Thread):
         self._changed.clear()  # before the read: a later change needs another one
         self._looked_at, revision = now, control.store.revision()
         is_recent = self._listed_at and now < self._listed_at + self._reread_after
-        if not self._outage and revision == self._revision and is_recent:
-            return
+        if self._outage or revision != self._revision or not is_recent:
+            self._list_assignments(control, revision, now)
+        if now >= self._lookout_due:
+            self._lookout_due = now + LOOKOUT_INTERVAL
+            self.lookout.check(control)
+
+    def _list_assignments(self, control: Control, revision: int, now: float) -> None:
         assignments = tuple(control.store.fleet.assignments(self._description.name))
+        cancelled = control.store.traffic.cancels.last_cancellation()
+        backups = control.store.requests.open([RequestKind.RECEIVED_MESSAGES], control.clock.now())
         self._requested = _requested_status(control, self._description.name)
         self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
         self._revision, self._listed_at, self._outage = revision, now, ""
         self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
-        self._inbox.put(AssignmentsRead(assignments, self._requested))
+        backup = backups[0].id if backups else ""
+        self._inbox.put(AssignmentsRead(assignments, self._requested, cancelled, backup))
         ended = self._clock.monotonic()
         rested_at = self._read_after[1]
         self._read_after = (rested_at, max(ended, rested_at) + READ_PAUSE_FACTOR * (ended - now))

@@ -9,11 +9,14 @@ from pathlib import Path
 from agentd.host import gpu_assignments, processes, resources
 from agentd.host.gpu_assignments import Gpu, OfferedGpus
 from agentd.host.gpu_detection import GpuDetection
+from flowctl.clock import SystemClock
 from flowctl.model.networks.reservations import Offer
 from flowctl.recipe.syntax.units import parse_size
 
 _log = logging.getLogger(__name__)
 NO_GPUS = "none"
+MEMORY_INTERVAL = 30.0
+"""Seconds between two readings of the limit on memory, which takes many files."""
 
 
 class HostOffer:
@@ -23,6 +26,8 @@ class HostOffer:
         """Offer `memory` and `gpus`, or detect those that are None; `folder` is that of the agent."""
         self._folder = folder
         self._memory = memory
+        self._usable = 0
+        self._measure_at = 0.0
         self._boot_id = processes.boot_id()
         self._gpus: tuple[Gpu, ...] = ()
         self._given = gpus
@@ -41,8 +46,14 @@ class HostOffer:
 
     def current(self) -> Offer:
         """Return the present offer."""
-        memory = resources.usable_memory() if self._memory is None else self._memory
+        memory = self._usable_memory() if self._memory is None else self._memory
         return Offer(memory=memory, gpus=len(self._gpus))
+
+    def _usable_memory(self) -> int:
+        if (now := SystemClock.monotonic()) >= self._measure_at:
+            self._usable = resources.usable_memory()
+            self._measure_at = now + MEMORY_INTERVAL
+        return self._usable
 
     def _set_detected(self, gpus: tuple[Gpu, ...]) -> None:
         """Offer the detected GPUs, or those of them that were given by index or UUID."""

@@ -119,6 +119,8 @@ class DeploymentState:
     reported: tuple[DeploymentStatus, str, int] | None = None
     beat_at: float = 0.0
     reported_work: tuple[object, ...] = ()
+    is_quiet: bool = False
+    """Whether its last heartbeat covered an interval without calls."""
 
     @property
     def work(self) -> tuple[object, ...]:

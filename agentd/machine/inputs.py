@@ -121,6 +121,9 @@ class AssignmentsRead(Struct, frozen=True):
 
     assignments: tuple[Assignment, ...]
     requested: Desired = Desired.RUNNING
+    last_cancellation: int = 0
+    backup: str = ""
+    """The ID of an open request for the messages that workers hold."""
 
 
 class DatabaseUnavailable(Struct, frozen=True):

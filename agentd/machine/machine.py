@@ -58,10 +58,10 @@ from flowctl.model.states import (
     WorkerStatus,
 )
 
-MAX_TICK = 2.0
+MAX_TICK = 2.5
 """Maximum seconds that one tick adds to a worker's silence: the agent itself may have been paused."""
-IDLE_INTERVAL = 10.0
-"""Seconds between heartbeats of a worker without calls."""
+IDLE_INTERVAL, QUIET_INTERVAL = 10.0, 30.0
+"""Seconds between heartbeats of a worker whose counters do not change: the first, or while calls run, and else."""
 ABSENT_INTERVAL = 600.0
 """The same for an idle deployment, which has no process: there may be thousands of them."""
 _CHANGING = frozenset(
@@ -282,7 +282,7 @@ class Machine:
                 yield ReportDeployment(state.key, *report)
 
     def _report_status(self, now: float) -> Iterator[Command]:
-        due = self._beat_at is None or now - self._beat_at >= self._interval
+        due = now >= self.beat_due
         if due:
             self._beat_at = now
             self._changed |= {
@@ -301,7 +301,8 @@ class Machine:
         """Return whether its worker ran calls since the last heartbeat, or the interval passed."""
         if state.idle and state.assignment is None:
             return False  # recovered, and not known yet
-        interval = ABSENT_INTERVAL if state.idle else IDLE_INTERVAL
+        interval = QUIET_INTERVAL if state.is_quiet else IDLE_INTERVAL
+        interval = ABSENT_INTERVAL if state.idle else interval
         return now - state.beat_at >= interval or state.work != state.reported_work
 
     def _exit(self) -> Iterator[Command]:
@@ -314,8 +315,10 @@ class Machine:
         yield Exit(all_stopped=over)
 
     def _report_worker(self, state: DeploymentState, now: float, *, measure: bool) -> ReportWorker:
-        state.beat_at, state.reported_work = now, state.work
         report = state.worker.report if state.worker else None
+        is_repeated = state.work == state.reported_work and now - state.beat_at >= IDLE_INTERVAL
+        state.is_quiet = is_repeated and not (report and report.busy)
+        state.beat_at, state.reported_work = now, state.work
         pids = (state.worker.pid,) if state.worker and state.worker.pid else ()
         executors, starting = (report.executor_pids, report.starting_pids) if report else ((), ())
         return ReportWorker(self._worker_beat(state, report), pids + executors, measure, starting)
@@ -353,6 +356,11 @@ class Machine:
         used = [state.environment for state in deployments]
         used += [canary.environment for state in deployments if (canary := state.canary)]
         return {environment.key for environment in used if environment}
+
+    @property
+    def beat_due(self) -> float:
+        """When the next heartbeat of this agent is due."""
+        return -inf if self._beat_at is None else self._beat_at + self._interval
 
     @property
     def is_changing(self) -> bool:

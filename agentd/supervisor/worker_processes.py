@@ -12,7 +12,7 @@ import os
 import secrets
 import shutil
 import signal
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,6 +33,7 @@ from agentd.machine.exit_reasons import truncate
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,
     Adopted,
+    AssignmentsRead,
     CanaryBuild,
     Exited,
     IdleRecovered,
@@ -43,6 +44,7 @@ from agentd.machine.inputs import (
     WorkerReport,
 )
 from agentd.supervisor.preloaded_process import ForkedWorkers, PreloadedProcess, SpareWorker
+from agentd.supervisor.worker_news import WorkerNews
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from agentd.system import linux
 from agentd.worker.call.status_file import read_status
@@ -51,7 +53,13 @@ from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.process import wakeup
-from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
+from flowctl.process.workers import (
+    CUT_SIGNAL,
+    agent_folder,
+    agent_heartbeat,
+    agent_watch_sign,
+    stop_marker,
+)
 from flowctl.system.files import write_atomically
 from flowctl.text.formatting import first_of, printable
 
@@ -109,6 +117,7 @@ class WorkerProcesses:
         self._logs = settings.paths.logs / "workers"
         self._registry = WorkerRegistry(self.folder)
         self._processes: dict[Key, Process] = {}
+        self._news = WorkerNews()
         forking = PreloadedProcess(preloaded, self._environment)
         self._forks = ForkedWorkers(forking, agent) if preloaded else None
 
@@ -357,10 +366,25 @@ class WorkerProcesses:
             lambda: {process.token for process in list(self._processes.values())},
         )
 
-    def notify_workers(self) -> None:
-        """Have all workers read their assignments now."""
+    def announce(self, read: AssignmentsRead) -> None:
+        """Wake the workers for which anything has changed since the last reading."""
+        self.notify_workers(self._news.concerned(read, gpu_assignments.read_offer(self.folder)))
+
+    def notify_workers(self, keys: Container[Key] | None = None) -> None:
+        """Have the workers of these deployments, or all, read their assignments now."""
         for process in self._processes.values():
-            wakeup.notify(self._path(process.name, "bell"))
+            if keys is None or process.key in keys:
+                wakeup.notify(self._path(process.name, "bell"))
+
+    def show_watching(self, *, is_watching: bool) -> None:
+        """Tell the workers whether they may leave it to this agent to watch the database."""
+        sign = agent_watch_sign(self.folder)
+        with suppress(OSError):  # workers ignore a sign that is missing or old
+            if is_watching:
+                sign.touch()
+            else:
+                sign.unlink()
+                self.notify_workers()
 
     def pidfd(self, key: Key) -> int:
         """Return a descriptor that becomes readable when this worker ends."""

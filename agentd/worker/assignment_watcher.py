@@ -17,15 +17,15 @@ from msgspec.structs import replace
 from agentd.execution.identity import Identity
 from agentd.execution.worker_timeouts import current
 from agentd.host.hidden_gpus import hide_gpus
+from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.provided_queues import provide
+from flowctl import __version__
 from flowctl.broker.base import QueueSpec
-from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.networks.flow import Plug, Task
-from flowctl.process.workers import agent_heartbeat
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -34,15 +34,14 @@ log = logging.getLogger(__name__)
 _TIMEOUTS = current()
 CLAIM_LEASE = timedelta(seconds=_TIMEOUTS.claim_lease)
 _RENEW_INTERVAL = CLAIM_LEASE.total_seconds() / 4
-_REREAD_INTERVAL = 15.0
+_REREAD_INTERVAL, _RESTING_INTERVAL = 15.0, 300.0
+"""Seconds between reads of an unchanged assignment: while it polls, and while it rests."""
 DECLARE_AFTER = 5.0
 """Seconds after which a worker that may have been started for a message declares its existing queues."""
 RECALL_INTERVAL = 6 * 3600.0
 """Seconds after which a worker forgets deleted cancellations, for which it reads all others again."""
 TICK, REST = 0.25, 2.0
 """Seconds between reads of the state: without and with notifications by the agent."""
-_AGENT_TIMEOUT = 5.0
-"""Seconds after its last heartbeat for which an agent is expected to send notifications."""
 ORPHAN_AFTER = _TIMEOUTS.orphan_after
 """Seconds without a heartbeat of its agent after which a worker exits."""
 
@@ -61,20 +60,19 @@ class AssignmentWatcher:
         drop: Callable[[Sequence[str], int, bool], None],
         on_error: Callable[[str], None],
         *,
-        release: str = "",
         is_notified: bool = False,
         prepare: Callable[[Assignment], None] | None = None,
+        has_leases: Callable[[], bool] = lambda: True,
     ) -> None:
         self._control = control
         self._identity = identity
-        self._assign, self._prepare = assign, prepare
-        self._drop = drop
+        self._assign, self._prepare, self._drop = assign, prepare, drop
         self._dropped = 0
         self._recalled = control.clock.monotonic() - random.uniform(0, RECALL_INTERVAL)
         """When all cancellations were read; first a random time, so that workers do not read them together."""
         self._confirmation = Confirmation(
             worker=identity.worker, pid=os.getpid(), network=identity.network,
-            deployment=identity.deployment, position=0, release=release,
+            deployment=identity.deployment, position=0, release=__version__,
         )  # fmt: skip
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
@@ -82,6 +80,12 @@ class AssignmentWatcher:
         self._backups = BackupReporter(control, identity)
         self.on_check: Callable[[Assignment | None], None] = lambda _assignment: None
         """Called in this thread at each check, and before an assignment is reported."""
+        self._has_leases = has_leases
+        self.agent = AgentSigns(
+            control.clock, Path(identity.status).parent, is_notified=is_notified
+        )
+        self._wakeups = 0
+        """Those of the agent that preceded the last read."""
         self._revision = -1
         self._listed = 0.0
         self._renewed = 0.0
@@ -90,33 +94,30 @@ class AssignmentWatcher:
         self._prepared: tuple[int, Assignment] | None = None
         """The assignment that `prepare` got, and the revision before it was read."""
         self._declared: list[QueueSpec] = []
+        self._is_declaring = False
+        """Whether the queues were only found to exist, and are still to be declared."""
         self._tasks: tuple[Task, ...] | None = None
-        self._is_notified = is_notified
         self._is_abandoned = False
-        self._alone = 0.0
-        """Seconds without a heartbeat of the agent, counting only time in which this worker ran."""
-        self._ticked = control.clock.monotonic()
 
     @property
     def pace(self) -> float:
         """Seconds until the next check if no notification arrives."""
-        silence = self._silence()
-        relies = (
-            self._is_notified
-            and not self._reported
-            and silence is not None
-            and silence < _AGENT_TIMEOUT
-        )
+        relies = not self._reported and (self.agent.is_resting or self.agent.is_notifying)
         return REST if relies else TICK
 
     @property
     def may_end(self) -> bool:
         """Whether the agent runs, and starts a worker for the next message if this one ends."""
-        return self.pace == REST
+        return not self._reported and self.agent.is_notifying
+
+    def announce(self) -> None:
+        """Read the assignment at the next tick; may be called from another thread."""
+        self.agent.wakeups += 1
 
     def tick(self) -> None:
         """Check for changes; errors are reported, never raised."""
-        if not self._is_abandoned and self._is_orphan():
+        self.agent.update()
+        if not self._is_abandoned and self.agent.alone > ORPHAN_AFTER:
             log.warning("no heartbeat of the agent for %.0f s", ORPHAN_AFTER)
             self._is_abandoned = True
             self._assign(None)
@@ -124,8 +125,9 @@ class AssignmentWatcher:
             self._prepare_once()
             self._renew()
             self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
-            self._follow()
-            self.on_check(self._last)
+            if self._must_look():
+                self._follow()
+                self.on_check(self._last)
             self._save_tasks()
         except Unavailable as error:
             self._report(str(error))
@@ -136,34 +138,18 @@ class AssignmentWatcher:
         else:
             self._report("")
 
+    def _must_look(self) -> bool:
+        if self._backups.is_pending or self._is_declaring:
+            self.agent.stay_awake()
+        is_overdue = self._control.clock.monotonic() - self._listed >= _RESTING_INTERVAL
+        return not self.agent.is_resting or is_overdue or self.agent.wakeups != self._wakeups
+
     def _report(self, why: str) -> None:
+        if why:
+            self.agent.stay_awake()
         if why != self._reported:
             self._reported = why
             self._on_error(why)
-
-    def _is_orphan(self) -> bool:
-        """Return whether no agent would restart or stop this worker any more.
-
-        The calendar alone is not enough: the clock may have been set, or this host may have slept.
-        """
-        now = self._control.clock.monotonic()
-        passed, self._ticked = now - self._ticked, now
-        silence = self._silence()
-        is_silent = silence is not None and silence > _AGENT_TIMEOUT
-        self._alone = self._alone + min(passed, _AGENT_TIMEOUT) if is_silent else 0.0
-        return self._alone > ORPHAN_AFTER
-
-    def _silence(self) -> float | None:
-        """Return the seconds since the last heartbeat of the agent.
-
-        None if there never was one: then the worker was started by hand.
-        """
-        try:
-            seen = agent_heartbeat(Path(self._identity.status).parent).stat().st_mtime
-        except OSError:
-            return None
-        clock = self._control.clock
-        return clock.now().timestamp() + host_offset(clock) - seen
 
     def show_tasks(self, tasks: tuple[Task, ...]) -> None:
         """Record the functions that the executors found."""
@@ -194,23 +180,28 @@ class AssignmentWatcher:
 
     def _follow(self) -> None:
         now = self._control.clock.monotonic()
+        wakeups = self.agent.wakeups
         revision = self._control.store.revision()
         is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
-        if is_quiet and not self._backups.is_pending:
+        if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
             return
         prepared, self._prepared = self._prepared, None
-        assignment = prepared[1] if prepared and prepared[0] == revision else self._read()
+        is_current = prepared is not None and prepared[0] == revision and not wakeups
+        assignment = prepared[1] if prepared and is_current else self._read()
         self.on_check(assignment)
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
-        if assignment is not None and not self._provide(assignment):
+        self._is_declaring = assignment is not None and not self._provide(assignment)
+        if self._is_declaring:
             now += DECLARE_AFTER - _REREAD_INTERVAL
         if assignment != self._last or self._revision < 0:
+            self.agent.stay_awake()
             self._assign(assignment)
         if assignment and (self._last is None or _reported(assignment) != _reported(self._last)):
             reports = self._control.store.worker_reports
             reports.report_plugs(self._confirmation, *_reported(assignment))
         self._last, self._revision, self._listed = assignment, revision, now
+        self._wakeups = wakeups
 
     def _provide(self, assignment: Assignment) -> bool:
         """Make sure that the queues exist; return False if they still have to be declared."""
@@ -266,10 +257,11 @@ class AssignmentWatcher:
         if now - self._renewed < _RENEW_INTERVAL:
             return
         owners, worker = self._control.store.traffic.owners, self._identity.worker
-        if self._renewed:
-            owners.renew(worker, CLAIM_LEASE.total_seconds())
-        else:  # found before the first assignment, they belong to a dead worker of the same name
+        if not self._renewed:
+            # Found before the first assignment, they belong to a dead worker of the same name.
             owners.release_all(worker)
+        elif self._has_leases():
+            owners.renew(worker, CLAIM_LEASE.total_seconds())
         self._renewed = now
 
 

@@ -12,8 +12,18 @@ from flowctl.model.states import DeploymentStatus
 
 FIRST_DELIVERY = 3.0
 """Minimum seconds that a worker waits for its first message, for which it may have been started."""
+IDLE_TICK, QUIET_TICK = 2.0, 5.0
+"""Seconds between ticks without calls: if a tick has anything to measure, and if it only renews the status file."""
 _REPLACING = frozenset({DeploymentStatus.UPDATING, DeploymentStatus.ERROR})
 """While its agent builds the next version, or cannot build it: only this worker still serves the present one."""
+
+
+def idle_tick(assignment: Assignment | None) -> float:
+    """Return the seconds between the ticks of a worker whose executors have no calls."""
+    if assignment is None or assignment.canary:
+        return IDLE_TICK
+    spec = assignment.processor.spec
+    return IDLE_TICK if spec.idle_after or spec.memory else QUIET_TICK
 
 
 class IdleTimer:

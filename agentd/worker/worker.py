@@ -34,7 +34,7 @@ from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.older_marker import OlderMarker
 from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
-from agentd.worker.idle_timer import IdleTimer
+from agentd.worker.idle_timer import IdleTimer, idle_tick
 from agentd.worker.inbox import Inbox
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer
@@ -52,7 +52,6 @@ from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
-from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -61,8 +60,8 @@ from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
 
-TICK, IDLE_TICK = 0.5, 2.0
-"""Seconds between ticks: after any event, and else."""
+TICK = 0.5
+"""Seconds between ticks after any event."""
 COMMIT_SECONDS = 30.0
 EAGER_MEAN = 0.05
 """Mean seconds of calls from which the time of the broker does not matter, and no step is eager."""
@@ -140,9 +139,9 @@ class Worker:
             assign=posting(self._assign),
             drop=posting(self._drop),
             on_error=posting(partial(self._set_error, "watcher")),
-            release=__version__,
             is_notified=self._wakeup.is_connected,
             prepare=posting(self._set_up_executors),
+            has_leases=self._has_calls,
         )
 
     def _make_committer(self, control: Control) -> Committer:
@@ -162,6 +161,7 @@ class Worker:
             assignment=self._latest_assignment,
             tick=self._watcher.tick,
             pace=lambda: self._watcher.pace,
+            is_resting=lambda: self._watcher.agent.is_resting,
         )
         return Committer(control, callbacks, self._identity.worker, self._consumer)
 
@@ -180,9 +180,8 @@ class Worker:
 
     def _is_finished(self) -> bool:
         is_alive = any(p.has_executors() for p in (self._stable.pool, *self._sides.canary_pools))
-        return self.shutdown.is_complete(
-            has_executors=is_alive, has_deliveries=bool(self._in_flight)
-        )
+        has_calls = bool(self._in_flight)
+        return self.shutdown.is_complete(has_executors=is_alive, has_deliveries=has_calls)
 
     def _run_once(self) -> None:
         now, until = self._clock.monotonic(), self._next_work()
@@ -278,6 +277,7 @@ class Worker:
         self._tick()
 
     def _on_agent_change(self) -> None:
+        self._watcher.announce()
         self._committer.wake()
         if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
             self._set_up_executors(self._setup)
@@ -481,7 +481,7 @@ class Worker:
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
-        self._next_tick = now + (IDLE_TICK if self._stable.pool.is_idle else TICK)
+        self._next_tick = now + (idle_tick(self._setup) if self._stable.pool.is_idle else TICK)
         self._timeout_at = inf
         if self.shutdown.has_begun and not self._stable.has_batches:
             self._sides.stop()
@@ -506,14 +506,13 @@ class Worker:
         if begun or claims or emitted:
             self._committer.begin(begun, claims, emitted)
 
+    def _has_calls(self) -> bool:
+        return bool(self._in_flight) or self._committer.has_held_calls
+
     def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
-        is_busy = (
-            self._in_flight
-            or not self._stable.pool.is_idle
-            or self._admission.is_limited(now)
-            or self._committer.has_held_calls
-        )
+        is_busy = self._has_calls() or not self._stable.pool.is_idle
+        is_busy = is_busy or self._admission.is_limited(now)
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.outage)):
             self._reporter.is_idle = True
             self.shutdown.begin()

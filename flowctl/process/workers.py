@@ -50,6 +50,11 @@ def agent_heartbeat(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.alive")
 
 
+def agent_watch_sign(folder: Path) -> Path:
+    """Return the file that the agent with this folder renews while it watches the database for its workers."""
+    return folder.with_name(f"{folder.name}.watches")
+
+
 def stop_marker(paths: Paths, pid: int, started: str) -> Path:
     """Return the file that exists once a daemon has been signalled to stop.
 

@@ -159,3 +159,5 @@ class CommitterCallbacks:
     """Called periodically and after `wake`; may use the database."""
     pace: Callable[[], float]
     """Seconds until the next `tick`."""
+    is_resting: Callable[[], bool] = lambda: False
+    """Whether the agent watches the database for this worker."""

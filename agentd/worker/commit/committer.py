@@ -238,6 +238,7 @@ class Committer:
             # Set first: a wake-up from now on is for a change that this tick may have missed.
             self._queue.tick_due = self._control.clock.monotonic() + self._callbacks.pace()
             self._callbacks.tick()
+            self._timers.set_resting(is_resting=self._callbacks.is_resting())
             self._lease_late()
 
     def _lease_late(self) -> None:

@@ -13,8 +13,8 @@ from flowctl.services.queues.timers import Dispatcher
 
 log = logging.getLogger(__name__)
 
-CHECK_INTERVAL = 5.0
-"""Seconds between checks for timers that others have set."""
+CHECK_INTERVAL, RESTING_INTERVAL = 5.0, 300.0
+"""Seconds between checks for timers that others have set; see `set_resting`."""
 OVERDUE = 0.5
 """Seconds for which such timers are left to the scheduler, so that not all workers compete for them."""
 ERROR_PAUSE = 1.0
@@ -33,6 +33,7 @@ class TimerThread:
         """A heap of the monotonic times at which timers of this worker are due before the next check."""
         self._changed = threading.Condition()
         self._is_stopping = False
+        self._interval = CHECK_INTERVAL
         self._thread = threading.Thread(target=self._run, name="timers", daemon=True)
 
     def start(self) -> None:
@@ -55,6 +56,14 @@ class TimerThread:
                     heapq.heappush(self._own, now + delay)
             self._changed.notify()
 
+    def set_resting(self, *, is_resting: bool) -> None:
+        """Check for the timers of others only rarely while the agent sees that a scheduler fires them."""
+        interval = RESTING_INTERVAL if is_resting else CHECK_INTERVAL
+        if interval != self._interval:
+            with self._changed:
+                self._interval = interval
+                self._changed.notify()
+
     def _run(self) -> None:
         pause = OVERDUE
         while (overdue := self._wait(pause)) is not None:
@@ -71,7 +80,7 @@ class TimerThread:
         with self._changed:
             while not self._is_stopping:
                 now = self._clock.monotonic()
-                until = min(began + pause, began + CHECK_INTERVAL, *self._own[:1])
+                until = min(began + pause, began + self._interval, *self._own[:1])
                 if (left := max(until, began + SHORTEST_PAUSE) - now) > 0:
                     self._changed.wait(left)
                     continue

@@ -1,10 +1,12 @@
 """What the shell around the machine does by itself."""
 
+from math import inf
 from queue import SimpleQueue
 from types import SimpleNamespace
 from typing import Any
 
 from agentd.daemon import Daemon
+from agentd.lookout import Lookout
 from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, Exited, Key, Started
 from agentd.machine.machine import Machine
 from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
@@ -15,14 +17,14 @@ from tests.agent_transcript import FIRST, SITE, make_assignment
 def test_every_new_assignment_listing_notifies_workers() -> None:
     did: list[str] = []
     worker_processes: Any = SimpleNamespace(
-        notify_workers=lambda: did.append("ring"), read_reports=dict, renew_heartbeat=lambda: True,
+        announce=lambda _read: did.append("ring"), show_watching=dict, read_reports=dict, renew_heartbeat=lambda: True,
         trim_logs=lambda: None, keep_spare=lambda _python: None,
     )  # fmt: skip
     machine: Any = SimpleNamespace(
         handle=lambda event, _now: did.append(type(event).__name__) or (),
-        is_changing=False, ending=False, deployments={}, sentence="", worker_statuses=list, database_error="", has_assignments=True, failing=0, restarts=0,
+        is_changing=False, beat_due=inf, ending=False, deployments={}, sentence="", worker_statuses=list, database_error="", has_assignments=True, failing=0, restarts=0,
     )  # fmt: skip
-    state_sync: Any = SimpleNamespace(is_alive=lambda: True)
+    state_sync: Any = SimpleNamespace(is_alive=lambda: True, lookout=Lookout(SystemClock()))
     inbox: SimpleQueue[QueueItem] = SimpleQueue()
     nobody: Any = None
     daemon = Daemon(
@@ -45,13 +47,16 @@ def test_every_new_assignment_listing_notifies_workers() -> None:
 def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
     key, inbox = Key("shop", "parse.deploy1"), SimpleQueue[QueueItem]()
     worker_processes: Any = SimpleNamespace(
-        notify_workers=print, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,
+        announce=print, show_watching=dict, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,
         prepare_starts=lambda: True, start=lambda build: Started(build.key, 7), pidfd=lambda _key: 7,
         reap=lambda ended: Exited(ended, 1, "no memory"), keep_spare=lambda _python: None,
     )  # fmt: skip
     watcher: Any = SimpleNamespace(watch=lambda _pidfd, ended: inbox.put(ProcessEnded(ended)))
     others: Any = SimpleNamespace(
-        is_alive=lambda: True, send=lambda _letter: None, build=lambda _command: None
+        is_alive=lambda: True,
+        send=lambda _letter: None,
+        build=lambda _command: None,
+        lookout=Lookout(SystemClock()),
     )
     machine = Machine("h1", jitter=lambda: 1.0)
     builders = Builders(lambda _: SITE, SimpleQueue(), prune=lambda _: [])

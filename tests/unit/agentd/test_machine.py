@@ -494,7 +494,9 @@ def test_heartbeats_are_periodic_and_changes_are_sent_immediately() -> None:
     beats, seen = len(play.beats), len(play.seen)
     play.lives(20)
     assert len(play.beats) - beats == 10
-    assert len(play.seen) - seen == 2
+    assert len(play.seen) - seen == 1, "after ten seconds without calls"
+    play.lives(20)
+    assert len(play.seen) - seen == 2, "then every thirty"
     assert play.seen[-1].measure
     for calls in range(10):
         play.now += 1.0

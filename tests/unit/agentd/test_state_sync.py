@@ -24,6 +24,7 @@ from agentd.state_sync import POLL, StateSync, describe_agent
 from agentd.supervisor.event_sources import QueueItem
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from tests.agent_transcript import make_assignment
 from tests.fleets import agent
@@ -61,7 +62,8 @@ class Store:
     """Store, fleet and questions in one; notes what was called."""
 
     def __init__(self) -> None:
-        self.fleet = self.requests = self
+        self.fleet = self.requests = self.traffic = self.cancels = self
+        self.upgrades = self.timers = self
         self.calls: list[tuple[Any, ...]] = []
         self.broken: FlowError | None = None
         self.refused: FlowError | None = None
@@ -97,7 +99,18 @@ class Store:
             raise NotFound("agent", name)
         return agent(name, requested_status=self.requested)
 
-    def open(self, _kinds: object, now: datetime) -> list[str]:
+    def last_cancellation(self) -> int:
+        return 0
+
+    def has_older_processes(self) -> bool:
+        return False
+
+    def seconds_left(self) -> None:
+        return None
+
+    def open(self, kinds: object, now: datetime) -> list[str]:
+        if kinds != FOR_AGENTS:
+            return []
         self._answer("live", now)
         return ["a question"]
 
@@ -272,6 +285,16 @@ def test_newest_report_is_kept_while_the_database_is_down(bench: Bench) -> None:
     assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.RUNNING)]
     assert [beat.sentence for (beat,) in bench.store.calls_to("beat")] == ["beat 99"]
     assert [words[3] for words in bench.store.calls_to("report")] == ["report 99"]
+
+
+def test_workers_may_rest_only_while_the_database_is_read(bench: Bench) -> None:
+    lookout = bench.state_sync.lookout
+    seen = [lookout.is_calm]
+    bench.turn()
+    seen.append(lookout.is_calm)
+    bench.store.broken = StateUnavailable("it does not answer")
+    bench.turn()
+    assert [*seen, lookout.is_calm] == [False, True, False]
 
 
 def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:

@@ -1,0 +1,68 @@
+"""Watches, once for all workers of this agent, for the conditions under which each must poll the database itself."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from flowctl.clock import Clock
+from flowctl.errors import StateDenied
+
+if TYPE_CHECKING:
+    from flowctl.services.control import Control
+
+OLDER_INTERVAL = 10.0
+"""Seconds between checks for processes of the previous release."""
+OVERDUE = 1.0
+"""Seconds after its time from which a timer counts as neglected by the scheduler."""
+SOON = 10.0
+"""Seconds before its time from which a timer needs a leading scheduler."""
+WARY_FOR = 30.0
+"""Seconds for which workers keep checking their timers after one was neglected."""
+VALID_FOR = 5.0
+"""Seconds for which a check holds: the thread that makes them may hang in a statement."""
+
+
+class Lookout:
+    """`check` runs in the thread that reads the database; any thread may read `is_calm`."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._calm_until = -inf
+        self._wary_until = -inf
+        self._has_older = False
+        self._older_due = -inf
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether workers miss nothing if they read the database only when the agent wakes them."""
+        return self._clock.monotonic() < self._calm_until
+
+    def check(self, control: Control) -> None:
+        """Check the conditions; call it whenever the assignments were found to be up to date."""
+        try:
+            self._check(control)
+        except StateDenied:
+            self.lose_sight()
+
+    def _check(self, control: Control) -> None:
+        now = self._clock.monotonic()
+        if now >= self._older_due:
+            self._has_older = control.store.upgrades.has_older_processes()
+            self._older_due = now + OLDER_INTERVAL
+        if _are_timers_neglected(control):
+            self._wary_until = now + WARY_FOR
+        is_calm = not self._has_older and now >= self._wary_until
+        self._calm_until = now + VALID_FOR if is_calm else -inf
+
+    def lose_sight(self) -> None:
+        """Record that the database cannot be read."""
+        self._calm_until = -inf
+
+
+def _are_timers_neglected(control: Control) -> bool:
+    left = control.store.timers.seconds_left()
+    if left is None or left > SOON:
+        return False
+    lease = control.store.scheduling.lease()
+    return left < -OVERDUE or lease is None or lease.expires_at < control.clock.now()
