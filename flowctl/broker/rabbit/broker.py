@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from threading import Event
 from typing import Any, TypeVar
 
@@ -20,6 +21,7 @@ from msgspec.structs import replace
 from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
+from flowctl.broker.rabbit.admin_link import AdminLink
 from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, Step, run
 from flowctl.broker.rabbit.connection import RabbitConnection
@@ -83,10 +85,11 @@ class RabbitBroker:
             for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
-        self._links = [
-            RabbitConnection(self._loop, one, self._place, passwords) for one in parameters
-        ]
-        self._publish_link, self._consume_link, self._admin_link = self._links
+        publish, consume, administer = (
+            partial(RabbitConnection, self._loop, one, self._place, passwords) for one in parameters
+        )
+        self._publish_link, self._consume_link = publish(), consume()
+        self._admin_link = AdminLink(self._loop, administer)
         self._topology = Topology(by_network=is_by_network(url), by_socket=is_by_socket(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
         self._reply_sender = ReplySender(self._loop, self._publish_link)
@@ -320,7 +323,7 @@ class RabbitBroker:
         for subscription in list(self._subscriptions):
             subscription.close()
         self._drain()
-        for link in self._links:
+        for link in (self._publish_link, self._consume_link, self._admin_link.present):
             done = Event()
             self._loop.call(lambda link=link, done=done: link.close(done.set))  # type: ignore[misc]
             done.wait(DRAIN)
@@ -350,8 +353,9 @@ class RabbitBroker:
     def _run(self, script: Script[T], timeout: float = ANSWER) -> T:
         self._check_open()
         timeout = time_left(timeout)
-        self._admin_link.wait(min(timeout, self._connect_timeout))
-        return run(self._loop, self._admin_link, script, timeout)
+        with self._admin_link.use() as link:
+            link.wait(min(timeout, self._connect_timeout))
+            return run(self._loop, link, script, timeout)
 
     def _count_unacked(self) -> dict[str, int]:
         def count() -> dict[str, int]:
