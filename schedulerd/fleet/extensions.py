@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from math import inf
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from flowctl.clock import Clock
@@ -24,6 +27,8 @@ RETRY_AFTER = 10.0
 """Seconds after which a failed call is repeated, only to find out whether the extension works again."""
 SEARCH_INTERVAL = 10.0
 """Seconds between searches for installed extensions."""
+REREAD_AFTER = 60.0
+"""Seconds after which a search reads the metadata of all packages, although none seems to have changed."""
 
 
 class _Failure(NamedTuple):
@@ -126,7 +131,8 @@ class ExtensionReporter:
         self.policies = Extensions(POLICY, control.clock)
         self._control, self._term = control, term
         self._installed: dict[str, tuple[str, ...]] = {}
-        self._searched_at = -inf
+        self._searched_at = self._read_at = -inf
+        self._folders: dict[str, int] = {}
         self._recorded: SchedulerExtensions | None = None
 
     def record(self) -> None:
@@ -139,11 +145,27 @@ class ExtensionReporter:
         if now - self._searched_at >= SEARCH_INTERVAL:
             self._searched_at = now
             self._recorded = self._control.store.scheduling.extensions()  # a restore replaces it
-            self._installed = {
-                kind.name: tuple(entry_points.installed(kind.group)) for kind in (STRATEGY, POLICY)
-            }
+            self._search(now)
         faults = (*self.strategies.faults(), *self.policies.faults())
         report = SchedulerExtensions(term=self._term, installed=self._installed, faults=faults)
         if report != self._recorded:
             self._control.store.scheduling.report_extensions(report)
             self._recorded = report
+
+    def _search(self, now: float) -> None:
+        folders = _folders_of_packages()
+        if folders == self._folders and now < self._read_at + REREAD_AFTER:
+            return
+        self._folders, self._read_at = folders, now
+        self._installed = {
+            kind.name: tuple(entry_points.installed(kind.group)) for kind in (STRATEGY, POLICY)
+        }
+
+
+def _folders_of_packages() -> dict[str, int]:
+    """Return when each folder on the import path changed, as it does when a package is installed or removed."""
+    found = {}
+    for folder in sys.path:
+        with suppress(OSError):
+            found[folder] = Path(folder).stat().st_mtime_ns
+    return found

@@ -1,4 +1,4 @@
-"""The empty queues of idle processors are checked in turns, all others every time."""
+"""The empty queues of processors without calls are checked in turns, all others every time."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.ids import RunId
 from flowctl.model.networks.limits import Scale
-from flowctl.model.states import AgentStatus
+from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning.placement import plan
 from flowctl.services.control import Control
 from schedulerd.fleet.autoscale import Autoscaler
@@ -40,8 +41,9 @@ class Stand:
             self.depths |= {f"shop.{name}.rows.dead": Depth()}
             self.report(name, pid=0)
 
-    def report(self, name: str, *, pid: int) -> None:
-        beat = replace(worker_beat(f"{name}.deploy1"), name=name, processor=name, pid=pid)
+    def report(self, name: str, *, pid: int, **values: Any) -> None:
+        beat = worker_beat(f"{name}.deploy1")
+        beat = replace(beat, name=name, processor=name, pid=pid, **values)
         self.control.store.fleet.beat_worker(beat)
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
@@ -85,11 +87,32 @@ def test_quiet_queues_are_checked_in_rotation_and_all_are_reported(stand: Stand)
     assert queried == set(stand.depths)
 
 
-def test_queues_of_a_running_processor_are_checked_every_time(stand: Stand) -> None:
-    stand.report("p20", pid=7)
+@pytest.mark.parametrize(
+    "values",
+    [{"busy": 1}, {"executors": 0}, {"reason": "a queue is full"}, {"status": WorkerStatus.PAUSED}],
+)
+def test_queues_of_a_worker_that_is_not_free_are_checked_every_time(
+    stand: Stand, values: dict[str, Any]
+) -> None:
+    stand.report("p20", pid=7, **values)
     for ready in (0, 3, 0, 5):
         stand.depths[QUEUE] = Depth(ready=ready, consumers=1)
         assert stand.check()[QUEUE].ready == ready
+
+
+def test_queues_of_a_free_worker_are_quiet_until_its_record_or_the_flow_changes(
+    stand: Stand,
+) -> None:
+    stand.report("p20", pid=7)
+    stand.check()
+    stand.check()
+    assert QUEUE not in stand.queried
+    stand.report("p20", pid=7)
+    stand.check()
+    assert QUEUE in stand.queried
+    stand.control.store.traffic.cancels.cancel_run(RunId("r1"))
+    stand.check()
+    assert QUEUE in stand.queried
 
 
 def test_a_dead_letter_of_a_worker_between_two_checks_is_seen_and_followed(stand: Stand) -> None:
