@@ -33,8 +33,10 @@ from tests.servers.rabbitmq import RabbitServer
 AGENTS, PER_AGENT, MAX_CONNECTIONS = 10, 20, 100
 CALLS = 10
 """Calls for each worker; each waits half a second, so that all workers have one at the same time."""
-IDLE_SECONDS = 15.0
-"""The longest interval of a worker's periodic work."""
+IDLE_SECONDS = 30.0
+"""The longest interval of the frequent periodic work for a worker."""
+TRANSACTIONS = "SELECT sum(xact_commit) FROM pg_stat_database"
+CHANGE_SECONDS = 10.0
 PROCESSOR = """
   p{number}:
     source: {{code: "import time\\ndef f(x): time.sleep(x)"}}
@@ -65,6 +67,8 @@ def main(
         notes.take("start", lambda: cluster.start_workers(agents, count))
         notes.take("all have calls", lambda: cluster.call_all(count))
         notes.take("idle", cluster.watch_idle)
+        notes.take("idle/worker with executor, MB", lambda: cluster.memory(count))
+        notes.take("pause of one processor/transactions", cluster.pause_one)
         notes.take("idle/first call, ms", lambda: cluster.first_calls(count))
         log = (database.folder / "server.out").read_text()
         notes.keep("connections that Postgres refused", len(TOO_MANY.findall(log)))
@@ -137,9 +141,9 @@ class ManyWorkers:
         groups = {"Postgres": family(self._postgres), "RabbitMQ": [beam]}
         groups["the scheduler"] = self._site.hosts["s"].processes()
         groups["one host with its workers"] = self._site.hosts["a0"].processes()
-        transactions = "SELECT sum(xact_commit) FROM pg_stat_database"
+        groups["all hosts with their workers"] = self._on_agents()
         before = {name: _cpu_seconds(group) for name, group in groups.items()}
-        committed = self._number(transactions)
+        committed = self._number(TRANSACTIONS)
         pause.wait(IDLE_SECONDS)
         ports = Counter(link.laddr.port for link in beam.net_connections() if link.raddr)
         return {
@@ -147,11 +151,28 @@ class ManyWorkers:
                 f"{name}, % of a cpu": 100 * (_cpu_seconds(group) - before[name]) / IDLE_SECONDS
                 for name, group in groups.items()
             },
-            "transactions/s": (self._number(transactions) - committed) / IDLE_SECONDS,
+            "transactions/s": (self._number(TRANSACTIONS) - committed) / IDLE_SECONDS,
             "connections to Postgres": self._connections(),
             "connections to RabbitMQ": ports[self._broker.port],
             "memory of RabbitMQ, MB": beam.memory_info().rss / 1e6,
         }
+
+    def memory(self, workers: int) -> float:
+        """Return the proportional memory of all that the agents have started, for each worker."""
+        daemons = {daemon.process.pid for daemon in self._site.daemons.values()}
+        started = [process for process in self._on_agents() if process.pid not in daemons]
+        return sum(process.memory_full_info().pss for process in started) / workers / 1e6
+
+    def pause_one(self) -> float:
+        """Return the transactions of the whole cluster in the ten seconds from a change, with those of idling."""
+        before, began = self._number(TRANSACTIONS), time.monotonic()
+        self._command("pause", "p1")
+        threading.Event().wait(began + CHANGE_SECONDS - time.monotonic())
+        return self._number(TRANSACTIONS) - before
+
+    def _on_agents(self) -> list[psutil.Process]:
+        agents = [host for name, host in self._site.hosts.items() if name != "s"]
+        return [process for host in agents for process in host.processes()]
 
     def first_calls(self, processors: int) -> float:
         """Return the median milliseconds of one call to each of some processors, which the client looks up first."""
@@ -171,6 +192,7 @@ class ManyWorkers:
             while not over.wait(0.25):
                 counts.append(self._connections())
 
+        used = _cpu_of_all()
         began, sampler = time.monotonic(), threading.Thread(target=sample)
         sampler.start()
         try:
@@ -179,6 +201,7 @@ class ManyWorkers:
             over.set()
             sampler.join()
         found |= {"s": time.monotonic() - began, "most connections to Postgres": max(counts)}
+        found["CPU time of all processes, s"] = _cpu_of_all() - used
 
     def _command(self, *words: str) -> None:
         done = self._site.flowctl(*words)
@@ -194,7 +217,17 @@ class ManyWorkers:
 
 
 def _cpu_seconds(group: list[psutil.Process]) -> float:
-    return sum(sum(process.cpu_times()[:4]) for process in group if process.is_running())
+    seconds = 0.0
+    for process in group:
+        with suppress(psutil.NoSuchProcess, OSError):
+            # The clock of the process: `cpu_times` rounds to 10 ms, more than an idle worker needs.
+            seconds += time.clock_gettime(~process.pid << 3 | 2) + sum(process.cpu_times()[2:4])
+    return seconds
+
+
+def _cpu_of_all() -> float:
+    """Return the CPU time of all processes in these namespaces, on which other load has little effect."""
+    return _cpu_seconds(list(psutil.process_iter()))
 
 
 if __name__ == "__main__":
