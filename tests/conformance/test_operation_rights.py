@@ -375,7 +375,7 @@ def test_operators_undo_their_locks(people: People, shop: Shop) -> None:
     for control in (people.accounts[Role.OPERATOR], people.tokens[Role.OPERATOR]):
         locks.lock(control, "processor", f"{shop.name}/parse")
         undo.undo(control)
-        assert not people.owner.store.journal.locks()
+        assert not people.owner.store.flows.locks()
 
 
 @pytest.mark.parametrize("renamer", ["owner", "account", "token"])

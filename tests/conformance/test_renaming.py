@@ -138,7 +138,7 @@ def test_requests_and_locks_stay_with_a_renamed_processor(control: Control, shop
     renaming.rename_processor(control, f"{shop}/price", "cost")
     found = processors.find(control, f"{shop}/cost")
     assert (found.id, found.requested_status) == (before.id, Desired.PAUSED)
-    assert [lock.name for lock in control.store.journal.locks(shop)] == ["cost"]
+    assert [lock.name for lock in control.store.flows.locks(shop)] == ["cost"]
     plugs = {plug.name: plug.spec.target for plug in control.store.flows.plugs(shop)}
     assert plugs == {"cost.total-till.sum": "till.sum", "fee": "cost.tax"}
     with pytest.raises(Conflict):

@@ -24,6 +24,8 @@ UNUSED = (
     "importlib.metadata",
     "tomllib",
     "zoneinfo",
+    "wcwidth",
+    "flowctl.state.db.traffic_tables",
     "flowctl.broker.base",
     "flowctl.model.summaries",
 )

@@ -21,6 +21,7 @@ from flowctl.cli.frame.output_filters import run_jq, shape_table
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.regex import lazy_compile
+from flowctl.render.basics import text_width
 from flowctl.render.basics.columns import column_keys
 from flowctl.render.basics.escapes import escape_controls
 from flowctl.render.basics.table import VERSION, Document, Sheet, Table, builtin, listing, single
@@ -376,20 +377,24 @@ def grid(table: Table, flags: Flags) -> str:
 
 
 def _import_tabulate() -> ModuleType:
-    """Import tabulate without importlib.metadata, which would take a seventh of the time of a listing.
+    """Import tabulate without importlib.metadata and wcwidth, which would take a fifth of the time of a listing.
 
-    tabulate uses it only to look up its own version.
+    It uses the first only to look up its own version. The second is optional; it gets our widths instead.
     """
-    name = "importlib.metadata"
-    if name in sys.modules or threading.active_count() > 1:
-        return import_module("tabulate")
-    substitute = ModuleType(name)
-    vars(substitute).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
-    sys.modules[name] = substitute
+    metadata = ModuleType("importlib.metadata")
+    vars(metadata).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
+    widths = ModuleType("wcwidth")
+    vars(widths).update(wcswidth=text_width.size)
+    is_alone = threading.active_count() == 1
+    missing = [one for one in (metadata, widths) if is_alone and one.__name__ not in sys.modules]
+    sys.modules.update({substitute.__name__: substitute for substitute in missing})
     try:
-        return import_module("tabulate")
+        library = import_module("tabulate")
     finally:
-        del sys.modules[name]
+        for substitute in missing:
+            del sys.modules[substitute.__name__]
+    vars(library).update(wcwidth=widths, WIDE_CHARS_MODE=True)
+    return library
 
 
 def _cell(text: str, width: int) -> str:

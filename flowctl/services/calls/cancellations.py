@@ -100,7 +100,7 @@ def request_run(control: Control, name: str) -> Cancelled:
 
 def _find_queued(control: Control, name: str) -> list[Call]:
     """Return a call without a record, if the right to cancel it depends on where it waits."""
-    if not control.networks and not control.store.journal.locks():
+    if not control.networks and not control.store.flows.locks():
         return []
     from flowctl.services.calls import queued
 

@@ -71,7 +71,7 @@ def unlock(control: Control, kind: str, address: str, *, force: bool = False) ->
 
 def with_locks(control: Control, found: Sequence[T]) -> list[T]:
     """Return networks or processors with the locks that apply to them."""
-    held = {(lock.network, lock.name): lock for lock in control.store.journal.locks()}
+    held = {(lock.network, lock.name): lock for lock in control.store.flows.locks()}
 
     def lock_of(item: T) -> Lock | None:
         if isinstance(item, Network):

@@ -37,7 +37,7 @@ def delete(control: Control, call_filter: CallFilter) -> int:
 
 def check_locks_of(control: Control, call_filter: CallFilter) -> None:
     """Refuse a change of the calls that match a filter if another person locked the processor of one."""
-    if control.store.journal.locks():  # of all networks: records keep former names
+    if control.store.flows.locks():  # of all networks: records keep former names
         check_locks(
             control,
             control.store.traffic.calls.representatives(call_filter, renamed_queues.times(control)),

@@ -22,6 +22,7 @@ from flowctl.model.networks.flow import (
     Task,
     Topology,
 )
+from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired, may_request
@@ -51,6 +52,7 @@ from flowctl.state.networks import (
     changed_plugs,
     embedded_networks,
     flow_queries,
+    locks,
     moved_sockets,
     network_deletion,
     network_links,
@@ -96,6 +98,11 @@ class Flows(Repository):
             plugs=tuple(self.plugs(network)),
         )
         return flow_queries.with_locks(self.database, found)
+
+    @reading
+    def locks(self, network: str = "") -> list[Lock]:
+        """Return the locks in a network, or all."""
+        return locks.locks(self.database, network)
 
     @snapshot
     def processors(self, network: str = "") -> list[Processor]:

@@ -323,11 +323,6 @@ class Journal(Repository):
         replace_locks(self.database, present.locks, desired.locks)
         bump_revision(self.database, network)
 
-    @reading
-    def locks(self, network: str = "") -> list[Lock]:
-        """Return the locks in a network, or all."""
-        return locks(self.database, network)
-
     @writing
     def lock(self, lock: Lock) -> None:
         """Lock a network or a processor; a present lock is replaced."""

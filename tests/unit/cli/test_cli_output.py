@@ -8,7 +8,7 @@ import yaml
 
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat
 from flowctl.cli.frame.output import colorize_status, grid, show_sheet, show_table
-from flowctl.render.basics.table import Field, Sheet, build
+from flowctl.render.basics.table import Field, Sheet, build, values_table
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (
@@ -83,6 +83,11 @@ def test_colours_do_not_change_the_text() -> None:
     colored = grid(TABLE, Flags(color=Color.ALWAYS))
     bare = grid(TABLE, Flags(color=Color.NEVER))
     assert colored.replace("\x1b[32m", "").replace("\x1b[0m", "") == bare
+
+
+def test_wide_characters_take_two_cells() -> None:
+    table = values_table("things", "name size", [("東京", 1), ("abcde", 2)])
+    assert grid(table, Flags(color=Color.NEVER)) == "NAME   SIZE\n東京      1\nabcde     2\n"
 
 
 def test_detail_view_has_properties_tables_and_texts(capsys: pytest.CaptureFixture[str]) -> None:
