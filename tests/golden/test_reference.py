@@ -12,9 +12,9 @@ from tests.pages import DOCS, GENERATED, ROOT, name
 
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
-    "FLOWCTL_ANSWERS": "docs/guides/programs.md",
+    "FLOWCTL_ANSWERS": "docs/reference/functions.md",
     "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
-    "FLOWCTL_FILES": "docs/guides/data.md",
+    "FLOWCTL_FILES": "docs/reference/projects.md",
     "FLOWCTL_TIME_SCALE": "CONTRIBUTING.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""
@@ -22,6 +22,7 @@ INTERNAL = {
     "FLOWCTL_EXECUTOR",
     "FLOWCTL_EXECUTOR_PROGRAM",
     "FLOWCTL_IMPORT_PATH",
+    "FLOWCTL_PARENT_NETWORK",
     "FLOWCTL_PRELOAD",
     "FLOWCTL_REQUIRED",
     "FLOWCTL_TOKEN",

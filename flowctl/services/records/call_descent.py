@@ -1,0 +1,91 @@
+"""Reads which calls of a run result from which, and so to which of its tags a call belongs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+from msgspec import structs
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.calls.tags import Selector, Tag
+from flowctl.model.ids import RunId
+from flowctl.model.networks.flow import Socket
+from flowctl.model.states import CallStatus
+from flowctl.planning import tagged_calls
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+
+
+def links(control: Control, found: Sequence[Call]) -> list[tagged_calls.Link]:
+    """Return the `tagged_calls.descent` of the calls of a run."""
+    values = [call.id for call in found if call.status is CallStatus.JOINED]
+    joined = dict(control.store.traffic.joins.links(values, JOINED_BY)) if values else {}
+    return tagged_calls.descent(found, joined, _gathering_calls(control, found))
+
+
+def _gathering_calls(control: Control, found: Sequence[Call]) -> dict[str, str]:
+    """Return the `tagged_calls.gathering_calls`, also among calls that are recorded under former names."""
+    names = renamed_queues.present_sockets(control, found)
+    networks = sorted({network for network, _ in names.values()})
+    plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
+    generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
+    present = [structs.replace(call, socket=names[call.id][1]) for call in found]
+    return tagged_calls.gathering_calls(present, generators)
+
+
+def inherit_tags(control: Control, replayed: Mapping[str, Call], socket: Socket) -> None:
+    """Give new runs at a socket the tags of the runs whose calls they replay.
+
+    If a run contains several orders, each with its own value of a tag, a replay gets only the tags of its order.
+    """
+    by_run = defaultdict[RunId, dict[str, Call]](dict)
+    for run_id, call in replayed.items():
+        by_run[call.run_id][run_id] = call
+    inherited = {
+        str(source): _tags_by_replay(control, source, some) for source, some in by_run.items()
+    }
+    control.store.tags.copy(inherited, socket.network, socket.name)
+
+
+def _tags_by_replay(
+    control: Control, source: RunId, replayed: Mapping[str, Call]
+) -> dict[str, dict[Tag, str]]:
+    """Return the tags of each new run with their receivers: its own first call, or the other call that has the tag."""
+    received = defaultdict[str, set[Tag]](set)
+    receivers = control.store.tags.receivers(source)
+    for tag, call_id in receivers:
+        received[call_id or source].add(tag)
+    earlier: Mapping[str, Sequence[str]] = {}
+    if received.keys() - {source}:
+        found = control.store.traffic.calls.run(source)
+        earlier = tagged_calls.earlier_calls(links(control, found))
+    of_others = {} if tagged_calls.has_several_values(receivers) else dict(receivers)
+    inherited = {}
+    for run_id, call in replayed.items():
+        ancestors = tagged_calls.reachable([call.id, source], earlier)
+        inherited[run_id] = of_others | {tag: run_id for id_ in ancestors for tag in received[id_]}
+    return inherited
+
+
+def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -> list[str]:
+    """Return the other values of the tags in a selector to which some of the selected calls belong."""
+    by_run = defaultdict[RunId, set[str]](set)
+    for call in selected if selector else ():
+        by_run[call.run_id].add(call.id)
+    others: set[str] = set()
+    for run_id, ids in by_run.items():
+        receivers = control.store.tags.receivers(run_id)
+        if not tagged_calls.other_tags({tag for tag, _ in receivers}, selector):
+            continue
+        descent = links(control, control.store.traffic.calls.run(run_id))
+        related = tagged_calls.reachable(ids, tagged_calls.earlier_calls(descent))
+        related |= tagged_calls.reachable(ids, tagged_calls.later_calls(descent))
+        tags = {
+            tag
+            for tag, call_id in receivers
+            if call_id in related or any(tagged_calls.matches(tag, term) for term in selector)
+        }
+        others.update(tagged_calls.other_tags(tags, selector))
+    return sorted(others)
