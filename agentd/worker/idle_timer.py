@@ -12,7 +12,7 @@ from flowctl.model.states import DeploymentStatus
 
 FIRST_DELIVERY = 3.0
 """Minimum seconds that a worker waits for its first message, for which it may have been started."""
-IDLE_TICK, QUIET_TICK = 2.0, 5.0
+IDLE_TICK, QUIET_TICK = 2.0, 8.0
 """Seconds between ticks without calls: if a tick has anything to measure, and if it only renews the status file."""
 _REPLACING = frozenset({DeploymentStatus.UPDATING, DeploymentStatus.ERROR})
 """While its agent builds the next version, or cannot build it: only this worker still serves the present one."""

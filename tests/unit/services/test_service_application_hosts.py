@@ -250,4 +250,6 @@ def test_versions_that_differ_from_the_pins_are_named(
 ) -> None:
     Path("requirements.txt").write_text("celery\nsix==1.16.0\n")
     found["versions"] = {"celery": "5.7.0", "Six": "1.17.0"}
-    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(apply(control)[1], "installed here")
+    assert "requirements.txt: six 1.16.0 (here 1.17.0);" in warning(
+        apply(control)[1], "installed here"
+    )
