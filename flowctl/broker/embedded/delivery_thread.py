@@ -230,7 +230,7 @@ class DeliveryThread:
 
     def _act_on(self, state: FileState) -> None:
         self.consumers.due = state.moment
-        if dead := [one.id for one in state.sessions if self._is_dead(one)]:
+        if dead := self._dead_sessions(state.sessions):
             self._writer.submit(lambda tx: sessions.remove_dead(tx, self._path, dead))
         if state.lost_queues:
             names = ", ".join(sorted(self.consumers.names(state.lost_queues)))
@@ -244,14 +244,14 @@ class DeliveryThread:
         elif state.free > MAX_FREE_PAGES:
             self._writer.submit(queues.shrink, sync=False)
 
-    def _is_dead(self, one: sessions.KnownSession) -> bool:
-        if one.id == self.consumers.session:
-            return False
-        if sessions.is_dead(self._path, one.id):
-            return True
+    def _dead_sessions(self, known: Sequence[sessions.KnownSession]) -> list[int]:
+        own, now = self.consumers.session, self._clock.monotonic()
+        others = [one for one in known if one.id != own]
+        dead = sessions.dead_successors(self._path, own, [one.id for one in others])
         # If no process could write for a while, all leases have expired although the sessions live.
-        now = self._clock.monotonic()
-        return one.lease_until < now and now - self._renewed_at < sessions.LEASE / 2
+        if now - self._renewed_at < sessions.LEASE / 2:
+            dead |= {one.id for one in others if one.lease_until < now}
+        return sorted(dead)
 
     def _renew(self) -> None:
         now = self._clock.monotonic()

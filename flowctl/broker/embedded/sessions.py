@@ -26,6 +26,7 @@ from flowctl.model.ids import new_id
 LEASE = 10.0
 """Seconds without renewal after which a session counts as hung."""
 RENEW = 3.0
+_WATCHED = 2
 _OFFERS = ".socket"
 
 
@@ -124,6 +125,21 @@ def is_dead(path: Path, session: int) -> bool:
     finally:
         os.close(lock)
     return True
+
+
+def dead_successors(path: Path, own: int, others: Iterable[int]) -> set[int]:
+    """Return the dead sessions that follow `own` in the ring of all IDs, up to the second living one.
+
+    So two living sessions look after each, and the work of all does not grow with the square of their number.
+    """
+    dead: set[int] = set()
+    living = 0
+    for session in sorted(others, key=lambda other: (other < own, other)):
+        if is_dead(path, session):
+            dead.add(session)
+        elif (living := living + 1) == _WATCHED:
+            break
+    return dead
 
 
 def sessions(connection: sqlite3.Connection) -> list[KnownSession]:
