@@ -108,6 +108,7 @@ class Daemon:
         self._next_touch = self._next_spare = 0.0
         self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
+        self._is_alarmed = True
         self._starts: list[StartWorker] = []
         """Workers that wait for the preloaded process."""
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)
@@ -123,7 +124,7 @@ class Daemon:
         systemd.notify(systemd.READY)
         while self._code is None:
             self._run_once()
-        self._worker_processes.show_watching(is_watching=False)
+        self._worker_processes.close()
         systemd.notify(systemd.STOPPING)
         self._state_sync.stop(_FLUSH_TIMEOUT)
         return self._code
@@ -275,11 +276,19 @@ class Daemon:
 
     def _renew_heartbeat(self) -> None:
         self._blind = not self._worker_processes.renew_heartbeat()
-        self._worker_processes.show_watching(is_watching=self._state_sync.lookout.is_calm)
+        self._show_watching()
         self._worker_processes.trim_logs()
         systemd.notify(systemd.WATCHDOG)
         if self._machine.ending:  # its workers finish their calls
             systemd.notify(systemd.EXTEND_TIMEOUT)
+
+    def _show_watching(self) -> None:
+        lookout, was_alarmed = self._state_sync.lookout, self._is_alarmed
+        self._is_alarmed = lookout.is_alarmed
+        self._worker_processes.show_watching(is_watching=lookout.is_calm)
+        # Not if the last check is only old: under overload, the reads of all workers would add to it.
+        if self._is_alarmed and not was_alarmed:
+            self._worker_processes.notify_workers()
 
     def _publish_status(self) -> None:
         machine, before = self._machine, self.view.sentence

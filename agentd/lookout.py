@@ -24,7 +24,7 @@ VALID_FOR = 5.0
 
 
 class Lookout:
-    """`check` runs in the thread that reads the database; any thread may read `is_calm`."""
+    """`check` runs in the thread that reads the database; any thread may read the properties."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -37,6 +37,11 @@ class Lookout:
     def is_calm(self) -> bool:
         """Whether workers miss nothing if they read the database only when the agent wakes them."""
         return self._clock.monotonic() < self._calm_until
+
+    @property
+    def is_alarmed(self) -> bool:
+        """Whether the last check failed, or found a condition under which workers must poll."""
+        return self._calm_until == -inf
 
     def check(self, control: Control) -> None:
         """Check the conditions; call it whenever the assignments were found to be up to date."""

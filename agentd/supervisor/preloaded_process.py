@@ -34,7 +34,7 @@ TIMEOUT = 4.0
 """Seconds that the process may take to answer."""
 LOAD_TIMEOUT = 30.0
 """Seconds for which workers wait until it has imported their modules."""
-RETRY_AFTER = 30.0
+RETRY_AFTER = 300.0
 """Seconds between two starts of a process that never became ready."""
 
 
@@ -113,17 +113,18 @@ class PreloadedProcess:
         try:
             self._is_ready = self._connection.recv(len(READY)) == READY
         except BlockingIOError:
-            return _now() < self._started_at + LOAD_TIMEOUT
+            if _now() < self._started_at + LOAD_TIMEOUT:
+                return True
         except OSError as error:
             self._give_up(error)
             return False
         if not self._is_ready:
-            self._give_up("the preloaded process has ended")
+            self._give_up("the preloaded process has not loaded their modules")
         return False
 
     def fork(self, agent: str, python: str, log: str = "") -> SpareWorker | None:
         """Start a worker, as `ForkRequest` describes; None if this is not possible now."""
-        if self.is_loading() or self._connection is None or not self._is_ready:
+        if self.is_loading() or self._connection is None:
             return None
         request = ForkRequest(agent, secrets.token_hex(16), python, log)
         with ExitStack() as opened:

@@ -384,7 +384,12 @@ class WorkerProcesses:
                 sign.touch()
             else:
                 sign.unlink()
-                self.notify_workers()
+
+    def close(self) -> None:
+        """Leave the workers to themselves, and end the preloaded process."""
+        self.show_watching(is_watching=False)
+        if self._forks:
+            self._forks.preloaded.close()
 
     def pidfd(self, key: Key) -> int:
         """Return a descriptor that becomes readable when this worker ends."""
