@@ -219,9 +219,10 @@ class DeliveryThread:
 
     def _read_state(self, connection: sqlite3.Connection) -> FileState:
         session = self.consumers.session
+        missing = self.consumers.missing_queues().keys()
         return FileState(
             sessions=sessions.sessions(connection),
-            found=sorted(self.consumers.missing_queues().keys() & set(read_queues(connection))),
+            found=sorted(missing & set(read_queues(connection))) if missing else [],
             lost_queues=sessions.lost_queues(connection, session),
             work=sessions.has_work(connection, session),
             moment=rows.next_due_time(connection),
