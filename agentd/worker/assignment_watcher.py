@@ -20,7 +20,6 @@ from agentd.host.hidden_gpus import hide_gpus
 from agentd.worker.agent_signs import AgentSigns
 from agentd.worker.backup_reports import BackupReporter
 from agentd.worker.provided_queues import provide
-from flowctl import __version__
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
@@ -60,9 +59,9 @@ class AssignmentWatcher:
         drop: Callable[[Sequence[str], int, bool], None],
         on_error: Callable[[str], None],
         *,
+        release: str = "",
         is_notified: bool = False,
         prepare: Callable[[Assignment], None] | None = None,
-        has_leases: Callable[[], bool] = lambda: True,
     ) -> None:
         self._control = control
         self._identity = identity
@@ -72,7 +71,7 @@ class AssignmentWatcher:
         """When all cancellations were read; first a random time, so that workers do not read them together."""
         self._confirmation = Confirmation(
             worker=identity.worker, pid=os.getpid(), network=identity.network,
-            deployment=identity.deployment, position=0, release=__version__,
+            deployment=identity.deployment, position=0, release=release,
         )  # fmt: skip
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
@@ -80,7 +79,8 @@ class AssignmentWatcher:
         self._backups = BackupReporter(control, identity)
         self.on_check: Callable[[Assignment | None], None] = lambda _assignment: None
         """Called in this thread at each check, and before an assignment is reported."""
-        self._has_leases = has_leases
+        self.has_leases: Callable[[], bool] = lambda: True
+        """Returns whether the worker may have leases to renew."""
         self.agent = AgentSigns(
             control.clock, Path(identity.status).parent, is_notified=is_notified
         )
@@ -260,7 +260,7 @@ class AssignmentWatcher:
         if not self._renewed:
             # Found before the first assignment, they belong to a dead worker of the same name.
             owners.release_all(worker)
-        elif self._has_leases():
+        elif self.has_leases():
             owners.renew(worker, CLAIM_LEASE.total_seconds())
         self._renewed = now
 

@@ -47,6 +47,7 @@ from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
+from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -107,6 +108,7 @@ class Worker:
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
         self._watcher.on_check = OlderMarker(control, self._identity).follow
+        self._watcher.has_leases = self._has_calls
         self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._committer = self._make_committer(control)
         self._values = ValueTransfers(
@@ -134,9 +136,9 @@ class Worker:
             assign=posting(self._assign),
             drop=posting(self._drop),
             on_error=posting(partial(self._set_error, "watcher")),
+            release=__version__,
             is_notified=self._wakeup.is_connected,
             prepare=posting(self._set_up_executors),
-            has_leases=self._has_calls,
         )
 
     def _make_committer(self, control: Control) -> Committer:
