@@ -144,14 +144,14 @@ class PreloadedProcess:
         self, connection: socket.socket, request: ForkRequest, line: socket.socket
     ) -> int:
         """Return the process ID of the new worker."""
-        return int(_ask(connection, request, [line.fileno()]))
+        return int(_request(connection, request, [line.fileno()]))
 
     def exit_code(self, pid: int) -> int | None:
         """Return the exit code of a worker that has ended; None if this process did not fork it."""
         if self._connection is None or not self._is_ready:
             return None
         try:
-            answer = _ask(self._connection, ExitRequest(pid))
+            answer = _request(self._connection, ExitRequest(pid))
         except OSError:
             self.close()  # a late answer would be taken for that of the next request
             return None
@@ -172,7 +172,7 @@ class PreloadedProcess:
             self._process = None
 
 
-def _ask(
+def _request(
     connection: socket.socket, request: ForkRequest | ExitRequest, descriptors: Sequence[int] = ()
 ) -> bytes:
     connection.settimeout(TIMEOUT)

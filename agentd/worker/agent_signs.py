@@ -13,7 +13,7 @@ from flowctl.process.workers import agent_heartbeat, agent_watch_sign
 
 AGENT_TIMEOUT = 5.0
 """Seconds for which a sign of the agent holds."""
-SETTLE = 6.0
+ATTENTIVE_FOR = 6.0
 """Seconds for which a worker polls after a change: it may be undone before the agent has seen it."""
 
 
@@ -44,7 +44,7 @@ class AgentSigns:
         return self._clock.monotonic() >= self._rests_from
 
     def stay_awake(self) -> None:
-        """Do not rest until `SETTLE` seconds after the next `update`."""
+        """Do not rest until `ATTENTIVE_FOR` seconds after the next `update`."""
         self._rests_from = inf
 
     def update(self) -> None:
@@ -57,7 +57,7 @@ class AgentSigns:
         passed, self._updated = now - self._updated, now
         age = self._age(self._watch_sign)
         if self._is_notified and age is not None and abs(age) < AGENT_TIMEOUT:
-            self._rests_from = min(self._rests_from, now + SETTLE)
+            self._rests_from = min(self._rests_from, now + ATTENTIVE_FOR)
             self.alone = 0.0
             return
         self.stay_awake()

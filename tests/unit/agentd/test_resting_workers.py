@@ -15,7 +15,7 @@ from agentd.execution.identity import Identity
 from agentd.lookout import Lookout
 from agentd.machine.inputs import AssignmentsRead, Key
 from agentd.supervisor.worker_news import WorkerNews
-from agentd.worker.agent_signs import SETTLE
+from agentd.worker.agent_signs import ATTENTIVE_FOR
 from agentd.worker.assignment_watcher import REST, AssignmentWatcher
 from flowctl.clock import SystemClock
 from flowctl.model.cluster.fleet import PREVIOUS
@@ -81,7 +81,7 @@ class Watched:
             replace(control, clock=self.clock), identity, self.assigned.append,
             lambda ids, _position, _is_all: self.dropped.extend(ids), pytest.fail, is_notified=True,
         )  # fmt: skip
-        self.runs_for(SETTLE + 2 * REST)
+        self.runs_for(ATTENTIVE_FOR + 2 * REST)
 
     def runs_for(self, seconds: float) -> None:
         for _ in range(int(seconds / REST)):
