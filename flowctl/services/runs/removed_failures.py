@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from flowctl.errors import Refused
@@ -50,9 +50,13 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         replays.refuse_stranded([*stranded.values()])
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+    composing = reported_failures.composing_calls(control, calls)
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
+    left = reported_failures.failed_steps(control, composing)
+    given_up = [call for call in composing if not left.get(call.id)]
+    _release_keys(control, [*given_up, *(call for call in calls if call.id in kept)])
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -124,6 +128,16 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
     ids = {call.id for call, _ in reports}
     control.store.traffic.retries.give_up(sorted(ids))
     return ids
+
+
+def _release_keys(control: Control, calls: Sequence[Call]) -> None:
+    """Free the keys of calls that stay on record, as their deletion would; not if a retry has done their work."""
+    by_network = defaultdict[str, list[Call]](list)
+    places = renamed_queues.present_sockets(control, calls)
+    for call in replays.not_replayed(control, calls):
+        by_network[places[call.id][0]].append(call)
+    for network, some in by_network.items():
+        control.store.traffic.keys.release(network, some)
 
 
 def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import pytest
 
+from agentd.worker.call import canvas_steps
 from flowctl import Approved, CallFailed, LocalFlow, TimedOut, parallel, pipeline
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
@@ -127,6 +128,41 @@ def test_an_error_plug_receives_the_failure_of_a_composition(flow, shop):
     shop.checkout.send(shop.Order(1, ["pot"]))
     flow.failures()
     assert flow.results(shop.report) == ["KeyError"]
+
+
+def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
+    shop, tmp_path, monkeypatch
+):
+    read_report = canvas_steps._fail_canvas
+
+    def read_after_a_retry(*arguments):
+        (tmp_path / "ledger.repaired").touch()
+        failed = replays.failures(flow._control, replays.Choice(socket="tasks.price"))
+        replays.retry(flow._control, failed)
+        return read_report(*arguments)
+
+    monkeypatch.setattr(canvas_steps, "_fail_canvas", read_after_a_retry)
+    shop.app.plug(shop.checkout, shop.report, on="error")
+    with LocalFlow() as flow:
+        handle = shop.checkout.send(shop.Order(1, ["pot", "tea"]))
+        assert handle.result() == "1: 5.5"
+        assert (flow.results(shop.report), flow.failures()) == ([], [])
+        assert is_done(flow, handle)
+
+
+def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
+    orders = [shop.Order(1, ["pot"]), shop.Order(2, ["tea"])]
+    assert shop.checkout.map(orders, on_failure="omit").call() == ["2: 4.5"]
+    repair(flow, tmp_path)
+    assert flow.results(shop.charge) == ["2: 4.5"]
+    with pytest.raises(Refused, match="has continued without it"):
+        replays.retry(flow._control, errors(flow), named=True)
+
+
+def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
+    shop.checkout.options(key="one").send(shop.Order(1, ["pot"]))
+    removed_failures.remove(flow._control, errors(flow))
+    assert shop.checkout.options(key="one").call(shop.Order(1, ["tea"])) == "1: 4.5"
 
 
 def test_a_cancelled_task_cancels_its_composition(flow, shop):
