@@ -55,14 +55,16 @@ from flowctl.process import systemd
 
 _log = logging.getLogger(__name__)
 TICK = 0.25
-IDLE_TICK = 1.0
-"""Seconds between ticks while no deployment changes."""
-HEARTBEAT_INTERVAL = 2.0
-"""Seconds between updates of the heartbeat file that workers check."""
+IDLE_TICK = 2.0
+"""Most seconds between ticks while no deployment changes."""
+HEARTBEAT_PAUSE = 1.0
+"""Least seconds between updates of the heartbeat file that workers check; ticks make them."""
 SPARE_INTERVAL = 2.0
 """Seconds between checks whether a spare worker is needed, and runs."""
 PRUNE_INTERVAL = 3600.0
 """Seconds between removals of unused environments."""
+START_POLL = 0.01
+"""Seconds between checks whether the preloaded process can fork the workers that wait for it."""
 _FLUSH_TIMEOUT = 5.0
 
 
@@ -106,6 +108,9 @@ class Daemon:
         self._next_touch = self._next_spare = 0.0
         self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
+        self._is_alarmed = True
+        self._starts: list[StartWorker] = []
+        """Workers that wait for the preloaded process."""
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)
 
     def run(self) -> int:
@@ -119,6 +124,7 @@ class Daemon:
         systemd.notify(systemd.READY)
         while self._code is None:
             self._run_once()
+        self._worker_processes.close()
         systemd.notify(systemd.STOPPING)
         self._state_sync.stop(_FLUSH_TIMEOUT)
         return self._code
@@ -130,12 +136,13 @@ class Daemon:
         self._handle(found)
 
     def _run_once(self) -> None:
+        self._start_waiting()
         wait = self._next_tick - self._clock.monotonic()
         if wait <= 0:
             self._tick()
             return
         try:
-            item = self._inbox.get(timeout=wait)
+            item = self._inbox.get(timeout=min(wait, START_POLL) if self._starts else wait)
         except Empty:
             return
         if isinstance(item, StatusFileChanged):
@@ -143,8 +150,9 @@ class Daemon:
             return
         self._handle(self._to_input(item))
         if isinstance(item, AssignmentsRead):
-            self._worker_processes.notify_workers()
-        self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
+            self._worker_processes.announce(item)
+        if self._machine.is_changing or not isinstance(item, AssignmentsRead):
+            self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
 
     def _to_input(self, item: Input | ProcessEnded | SignalReceived) -> Input:
         match item:
@@ -174,13 +182,15 @@ class Daemon:
     def _execute(self, command: Command) -> None:
         match command:
             case StartWorker():
-                self._start(command)
+                self._starts.append(command)
+                self._start_waiting()
             case DrainWorker() | CutWorkerShort() | KillWorker():
                 self._end(command)
             case UpdateProject() | OfferCanary() | RecordIdle():
                 self._write(command)
             case BuildEnvironment() | BuildCanary():
                 self._builders.build(command)
+                self._worker_processes.prepare_starts()
             case WatchQueues(key, queues):
                 self._watcher.watch_queues(key, queues)
             case Exit():
@@ -207,6 +217,10 @@ class Daemon:
             case KillWorker(key):
                 _log.warning("killing the worker of %s", key)
                 self._worker_processes.kill(key)
+
+    def _start_waiting(self) -> None:
+        while self._starts and self._worker_processes.prepare_starts():
+            self._start(self._starts.pop(0))
 
     def _start(self, command: StartWorker) -> None:
         answer = self._worker_processes.start(command)
@@ -243,10 +257,10 @@ class Daemon:
         for changed_inputs in self._builders.changed_inputs(self._machine.deployments):
             self._handle(changed_inputs)
         is_soon = self._machine.is_changing or self._builders.has_failed
-        self._next_tick = now + (TICK if is_soon else IDLE_TICK)
+        self._next_tick = min(now + (TICK if is_soon else IDLE_TICK), self._machine.beat_due)
         self._publish_status()
         if now >= self._next_touch:
-            self._next_touch = now + HEARTBEAT_INTERVAL
+            self._next_touch = now + HEARTBEAT_PAUSE
             self._renew_heartbeat()
         if now >= self._next_spare:
             self._keep_spare(now)
@@ -262,10 +276,19 @@ class Daemon:
 
     def _renew_heartbeat(self) -> None:
         self._blind = not self._worker_processes.renew_heartbeat()
+        self._show_watching()
         self._worker_processes.trim_logs()
         systemd.notify(systemd.WATCHDOG)
         if self._machine.ending:  # its workers finish their calls
             systemd.notify(systemd.EXTEND_TIMEOUT)
+
+    def _show_watching(self) -> None:
+        lookout, was_alarmed = self._state_sync.lookout, self._is_alarmed
+        self._is_alarmed = lookout.is_alarmed
+        self._worker_processes.show_watching(is_watching=lookout.is_calm)
+        # Not if the last check is only old: under overload, the reads of all workers would add to it.
+        if self._is_alarmed and not was_alarmed:
+            self._worker_processes.notify_workers()
 
     def _publish_status(self) -> None:
         machine, before = self._machine, self.view.sentence
