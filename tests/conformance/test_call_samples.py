@@ -26,7 +26,7 @@ def calls(store: Store) -> Store:
             finished_commit(
                 f"{n:03}", socket="parse.other" if n % 2 else "parse.rows", failure=failure,
                 status=CallStatus.FAILED if failure else CallStatus.FINISHED,
-                received_at=NOON + timedelta(seconds=n),
+                received_at=NOON + timedelta(seconds=n), finished_at=NOON + timedelta(seconds=n),
             )
         )  # fmt: skip
     store.traffic.recorder.commit(batch)
