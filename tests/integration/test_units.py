@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.daemon import HEARTBEAT_INTERVAL
+from agentd.daemon import IDLE_TICK
 from tests.systemd import analyze, complaints
 
 pytestmark = pytest.mark.slow("systemd")
@@ -56,7 +56,7 @@ def test_all_units_are_monitored_and_restarted(name: str) -> None:
 
 def test_an_agent_that_stops_its_workers_has_time_for_it() -> None:
     stop = int(_service("flowctl-agentd.service")["TimeoutStopSec"])
-    assert stop > 2 * HEARTBEAT_INTERVAL, "with each heartbeat it requests more time"
+    assert stop > 2 * IDLE_TICK, "with each heartbeat it requests more time"
 
 
 @pytest.mark.parametrize("name", LIMITS)

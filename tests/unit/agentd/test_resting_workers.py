@@ -17,9 +17,11 @@ from agentd.machine.inputs import AssignmentsRead, Key
 from agentd.supervisor.worker_news import WorkerNews
 from agentd.worker.agent_signs import ATTENTIVE_FOR
 from agentd.worker.assignment_watcher import REST, AssignmentWatcher
+from flowctl import __version__
 from flowctl.clock import SystemClock
 from flowctl.model.cluster.fleet import PREVIOUS
 from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.ids import RunId
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import DeploymentStatus
@@ -146,6 +148,8 @@ def test_workers_poll_while_no_scheduler_fires_timers(
     assert is_calm(control)
     control.store.timers.add([stores.outgoing("soon", delay=lookout.SOON - 1)])
     assert not is_calm(control)
+    beat = SchedulerBeat(holder="s1", name="s1", hostname="h1", pid=1, release=__version__)
+    control.store.schedulers.beat(beat, 60)
     control.store.scheduling.acquire("s1", 60)
     assert is_calm(control)
     monkeypatch.setattr(lookout, "OVERDUE", -lookout.SOON)

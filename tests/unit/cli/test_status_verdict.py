@@ -20,7 +20,7 @@ def test_a_recent_failure_without_a_dead_letter_is_not_called_no_problem(tmp_pat
         assert _verdict(status.read(control)) == "no problems\n"
         failed = stores.finished_commit(
             "a", status=CallStatus.FAILED, failure=Failure(type="KeyError", message=""),
-            received_at=control.clock.now(),
+            received_at=control.clock.now(), finished_at=control.clock.now(),
         )  # fmt: skip
         control.store.traffic.recorder.commit([failed])
         assert _verdict(status.read(control)) == "! the cluster works, but see the notes above\n"
