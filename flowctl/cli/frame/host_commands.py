@@ -77,7 +77,7 @@ def secret_keys(session: Session, control: Control) -> str:
 
 def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
     """Return the hosts, by default all; options override their remembered addresses."""
-    words = words or [host.address for host in addresses.known_addresses(control)]
+    words = words or [host.address for host in addresses.listed_addresses(control)]
     found = addresses.resolve_addresses(control, host_groups.members(control, words))
     return with_options(found, how)
 

@@ -161,7 +161,8 @@ def reuse_key(
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
         own = [key for message in made for key in (message.run_id, alone(message.id))]
-        dropped = traffic.cancels.are_dropped(own, network=socket.network)
+        failed = {call.id: call.run_id for call in ended if call.status is CallStatus.FAILED}
+        dropped = traffic.cancels.are_dropped([*own, *failed.values()], network=socket.network)
         cancelled = {
             message.id for message in made if dropped & {message.run_id, alone(message.id)}
         }
@@ -172,6 +173,7 @@ def reuse_key(
         repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
         # A failure in a cancelled run can no longer be retried.
         refused = {id_ for id_ in cancelled if ran.get(id_) in (None, CallStatus.FAILED)}
+        refused |= {id_ for id_, run_id in failed.items() if id_ in ran and run_id in dropped}
         refused |= {id_ for id_, status in ran.items() if status is CallStatus.CANCELLED}
         return KeyCheck(
             [message for message in made if message.id not in repeats],

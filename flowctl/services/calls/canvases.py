@@ -66,6 +66,7 @@ class Begun(Struct, frozen=True):
     expects_reply: bool = False
     """Whether the outcomes are sent to the caller."""
     tags: Sequence[TagRow] = ()
+    is_keyed: bool = False
 
     def ids(self) -> list[CallId]:
         """Return the calls that represent each canvas as a whole."""
@@ -93,9 +94,6 @@ def send(
     """
     begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
-    ended = control.store.traffic.calls.ended_calls(begun.ids()) if options.key else []
-    if len(ended) == len(payloads) > 0 and all(_is_cancelled(control, call) for call in ended):
-        raise cancelled_key(ended[0].id)
     return begun.ids()
 
 
@@ -156,12 +154,25 @@ def prepare(
     ]
     roots = [Message.first(id_, NULL, options) for id_ in ids] if options.tags else []
     tags = [row for root in roots for row in given_rows(root, home, name)]
-    return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to), tags=tags)
+    return Begun(
+        tuple(made),
+        tuple(known),
+        expects_reply=bool(reply_to),
+        tags=tags,
+        is_keyed=bool(options.key),
+    )
 
 
 def start(control: Control, begun: Begun) -> Committed:
-    """Send canvases; they are durable when this returns."""
+    """Send canvases; they are durable when this returns.
+
+    Raises:
+        Refused: their key belongs to cancelled canvases.
+    """
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
+    ended = control.store.traffic.calls.ended_calls(begun.ids()) if begun.is_keyed else []
+    if len(ended) == len(begun.items) > 0 and all(_is_cancelled(control, call) for call in ended):
+        raise cancelled_key(ended[0].id)
     if begun.tags:  # the commit waits for the disk
         control.store.tags.add_ahead(begun.tags, control.clock.now())
     committed = control.store.traffic.recorder.commit(begun.items)

@@ -36,5 +36,5 @@ def refuse(control: Control, reason: str) -> None:
     if control.store.upgrades.has_older_processes():
         raise Refused(
             f"nothing was changed, because daemons or workers of 0.5.0 remain, which would {reason}",
-            remedy="complete the upgrade, and remove agents that are gone with `flowctl agent rm`",
+            remedy="complete the upgrade of the daemons that `flowctl doctor` names; remove agents that are gone with `flowctl agent rm`",
         )

@@ -6,12 +6,14 @@ So they count in their run at once, and a key that is on record is not sent a se
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.ids import CallId, descendant_id
+from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.calls.reused_keys import ReusedKeys
@@ -20,7 +22,11 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update
 from flowctl.state.db.traffic_tables import CallRow
+from flowctl.text.approval_links import hide_links
+from flowctl.text.formatting import first_of
 
+_STATUS = 'SELECT id, status FROM "call" WHERE id = {0}'
+_WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
 
 
@@ -43,12 +49,32 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
             continue
         if sender.may_repeat:
             _send_again(database, sender, repeats)
-            continue
-        sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
-        sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
-        sender.call = structs.replace(sender.call, outputs=sender.call.outputs - len(repeats))
-        if sender.record:
-            update(database, CallRow, [CallRow.id == sender.call.id], outputs=sender.call.outputs)
+        else:
+            _drop(database, sender, repeats)
+
+
+def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
+    """Remove the sent calls whose keys are on record."""
+    sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
+    sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
+    changed: dict[str, Any] = {"outputs": sender.call.outputs - len(repeats)}
+    if warning := _warning(database, repeats):
+        changed["output"] = hide_links(sender.call.output) + warning
+    sender.call = structs.replace(sender.call, **changed)
+    if sender.record:
+        update(database, CallRow, [CallRow.id == sender.call.id], **changed)
+
+
+def _warning(database: Database, repeats: Collection[CallId]) -> str:
+    """Return a line for the output of a sender if some of its keys belong to calls that have not done their work."""
+    rows = look_up(database, _STATUS, [(id_,) for id_ in sorted(repeats)])
+    ended = sorted(id_ for id_, status in rows if status in _WITHOUT_RESULT)
+    if not ended:
+        return ""
+    return (
+        f"warning: nothing was sent for the keys of the failed or cancelled calls {first_of(ended)}; "
+        "retry these calls, or use other keys\n"
+    )
 
 
 def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> None:

@@ -175,6 +175,14 @@ def test_the_key_of_a_failure_in_a_cancelled_run_is_refused(flow, shop):
         keyed.send(shop.Order(1, ["tea"]))
 
 
+def test_a_program_is_refused_the_key_of_its_cancelled_composition(flow, shop):
+    handle = shop.price.map(["pot"]).send(key="one")
+    flow.failures()
+    cancellations.request_run(flow._control, handle.id)
+    with pytest.raises(Refused, match="cancelled"):
+        shop.price.map(["tea"]).send(key="one")
+
+
 def test_a_cancelled_task_cancels_its_composition(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     handle.cancel()
