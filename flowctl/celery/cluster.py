@@ -18,9 +18,5 @@ class Cluster(ApplicationCluster[Any]):
         """Return the option `network` of the transport, and the name of the application."""
         return app.conf.broker_transport_options.get("network") or "", app.main or ""
 
-    def defines(self, app: Any, task: str) -> bool:
-        """Return False for a task of another application, as in `send_task`."""
-        return task in app.tasks
-
 
 CLUSTER = Cluster()

@@ -15,7 +15,7 @@ from flowctl.config.dev_instances import sender_settings
 from flowctl.errors import InvalidInput, NotFound, Refused, StateUnavailable
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.celery.names import name_of, receiver_of, socket_of
+from flowctl.portable.celery.names import OTHER_TASKS, name_of, receiver_of, socket_of
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 
@@ -49,10 +49,6 @@ class ApplicationCluster(ABC, Generic[App]):
     @abstractmethod
     def names(self, app: App) -> tuple[str, str]:
         """Return the network that the settings of an application choose, and its own name; both may be empty."""
-
-    @abstractmethod
-    def defines(self, app: App, task: str) -> bool:
-        """Return whether the code of the sender has a task, and not only its name."""
 
     @property
     def session(self) -> ClientSession:
@@ -129,17 +125,12 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        homes = [os.environ.get(cluster_use.PARENT_NETWORK, ""), name_of(title)]
-        found = list(networks)
-        # Another network with a task that the sender defines is a copy, such as staging with newer code.
-        is_own_task = self.defines(app, task) and not networks.keys().isdisjoint(homes)
-        if len(found) > 1 and not is_own_task:
-            found = [
-                name for name in found if any(s.spec.task == task for s in networks[name].values())
-            ] or found
+        preferred = (os.environ.get(cluster_use.PARENT_NETWORK, ""), name_of(title))
+        home = next((name for name in preferred if name in networks), "")
+        found = _with_task(networks, task, home) or list(networks)
         if len(found) == 1:
             return found[0]
-        if home := next((name for name in homes if name in found), ""):
+        if home in found:
             return home
         raise InvalidInput(
             f"several networks have a {self.framework.title()} application ({', '.join(sorted(found))}); choose one with "
@@ -166,3 +157,16 @@ class ApplicationCluster(ABC, Generic[App]):
         if known and known.revision == revision:
             return known._replace(until=until)
         return _Applied(until, revision, of_applications(control, self.framework))
+
+
+def _with_task(networks: Applications, task: str, home: str) -> list[str]:
+    """Return the networks that have a task, except for copies of the sender's own, such as staging with newer code."""
+    if len(networks) == 1:
+        return list(networks)
+    tasks = {name: {s.spec.task for s in sockets.values()} for name, sockets in networks.items()}
+    own = tasks.get(home, set()) - {OTHER_TASKS}
+    return [
+        name
+        for name in networks
+        if task in tasks[name] and (name == home or 2 * len(tasks[name] & own) <= len(own))
+    ]

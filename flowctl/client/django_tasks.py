@@ -27,10 +27,6 @@ class DjangoTasks(ApplicationCluster[str]):
         """Return the option, and no other name."""
         return app, ""
 
-    def defines(self, app: str, task: str) -> bool:
-        """Return True: Django sends only the tasks that it has imported."""
-        return True
-
     def enqueue(self, task: Enqueued) -> str:
         """Send a task, and return the ID of its call when it is durable."""
         control, socket = self.session.control, self.socket(task.network, task.queue, task.task)

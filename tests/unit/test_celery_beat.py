@@ -294,6 +294,19 @@ def test_scheduler_of_the_application_runs_in_place_of_all_schedules() -> None:
     assert sorted(sent) == ["configured", "stored"]
 
 
+def test_a_scheduler_is_made_anew_after_the_turn_of_another_process(monkeypatch) -> None:
+    app = application(beat_scheduler=STORED)
+    beat.register(app, lambda: None)
+    sent_ids(app)
+    used = []
+    for process in ("first", "first", "second", "first"):
+        monkeypatch.setattr(beat, "_PROCESS", process)
+        app.tasks[beat.TASK].run(None)
+        used.append(beat._schedulers[app])
+    beat.close(app)
+    assert [used.index(scheduler) for scheduler in used] == [0, 0, 2, 3]
+
+
 def test_a_scheduler_is_started_closed_and_replaced_as_by_celery_beat() -> None:
     seen: list[str] = []
 

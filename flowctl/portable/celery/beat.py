@@ -34,6 +34,7 @@ SCHEDULER_TIMEOUT = 300
 """Seconds after which the call of a scheduler fails, so that one that waits for a lock is reported."""
 _schedulers: dict[Any, Any] = {}
 """The running scheduler of each application."""
+_PROCESS = uuid.uuid4().hex
 log = logging.getLogger("celery.beat")
 
 
@@ -190,6 +191,8 @@ def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
 
 def _run_scheduler(app: Any) -> None:
     """Give the application's scheduler a turn. One that raises is replaced, as `celery beat` would be."""
+    if not _claim_turn(app):
+        close(app)  # its entries lack what the other one has sent
     if app in _schedulers:
         try:
             _use_scheduler(app)
@@ -202,6 +205,18 @@ def _run_scheduler(app: Any) -> None:
     _schedulers[app] = service.scheduler  # first: its module may handle the signal
     signals.beat_init.send(sender=service)
     _use_scheduler(app)
+
+
+def _claim_turn(app: Any) -> bool:
+    """Record that this process has the turn; return whether it also had the last one.
+
+    Several processes take turns during a canary, or on several agents.
+    """
+    key = f"{TASK}.{app.main}.turn"
+    had_last = bool(app.backend.get_task_meta(key, cache=False).get("result") == _PROCESS)
+    if not had_last:
+        app.backend.store_result(key, _PROCESS, "SCHEDULED")
+    return had_last
 
 
 def _use_scheduler(app: Any) -> None:

@@ -32,10 +32,11 @@ def add(found: Dependencies) -> None:
 
 
 def uv_places(found: Dependencies, folder: str) -> Table:
-    """Return the settings by which `uv pip` finds packages in a folder; it never searches an explicit index."""
+    """Return the settings by which `uv pip` finds packages in a folder; an explicit index can only turn PyPI off."""
     settings = _uv_settings(found, folder)
     merged = {**settings, **dig(settings, "pip")}
-    merged["index"] = [item for item in merged.get("index", ()) if not item.get("explicit")]
+    indexes = merged.get("index", ())
+    merged["index"] = [item for item in indexes if item.get("default") or not item.get("explicit")]
     return {key: merged[key] for key in _PLACES if merged.get(key)}
 
 
