@@ -128,6 +128,10 @@ def test_a_client_sends_before_during_and_after_the_upgrade(net: Stage) -> None:
         assert net.value(net.wait_for_finished("last.names", done + 1)[-1].id) == ["name"]
 
         assert replace_workers(net.control, "a1", report, pids={net.pid("last")}) == 1
+        refused = net.cluster.invoke("rename", "processor", "senders/first", "next")
+        assert "of 0.5.0 remain" in refused.stderr, "its scheduler still leads"
+        net.cluster.daemons["s1"].stop()
+        net.cluster.start_daemon("s1", "schedulerd", "--name", "s1")
         until(lambda: UNSET in net.value(_marked_call(flow)), "new forms are written")
         net.command("rename", "processor", "first", "next")
         assert flow.next.step.send("keyed", key="k").result(60) == "keyed"
