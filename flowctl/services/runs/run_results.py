@@ -5,6 +5,7 @@ from __future__ import annotations
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import RESULT_PLUG
+from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
@@ -52,7 +53,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     """Return the one successful call of a socket in a run, or in the runs in which a join continues it.
 
     Raises:
-        CallFailed: there is none, and a call of the run has failed or was cancelled.
+        CallFailed: another call of the socket has failed or was cancelled; or there is none, and any call has.
         Refused: there is none for another reason, or there are several.
     """
     found = calls.trace(control, name, with_senders=False)
@@ -60,6 +61,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     own = [call for call in found if places[call.id] == (socket.network, socket.name)]
     results = [c for c in own if c.status is CallStatus.FINISHED and c.plug != RESULT_PLUG]
     if len(results) == 1:
+        _refuse_failures([call for call in own if call.failure != SKIPPED])
         return results[0]
     if results:
         raise Refused(

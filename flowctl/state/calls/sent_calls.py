@@ -73,7 +73,7 @@ def _warning(database: Database, repeats: Collection[CallId]) -> str:
         return ""
     return (
         f"warning: nothing was sent for the keys of the failed or cancelled calls {first_of(ended)}; "
-        "retry these calls, or use other keys\n"
+        "retry these calls, free their keys with `flowctl errors rm`, or use other keys\n"
     )
 
 

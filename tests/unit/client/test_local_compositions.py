@@ -183,6 +183,12 @@ def test_a_program_is_refused_the_key_of_its_cancelled_composition(flow, shop):
         shop.price.map(["tea"]).send(key="one")
 
 
+def test_the_result_of_a_run_is_not_the_one_success_among_failures(flow, shop):
+    handle = shop.checkout.send(shop.Order(1, ["tea", "pot"]))
+    with pytest.raises(CallFailed, match="pot"):
+        handle.run_result(shop.price)
+
+
 def test_a_cancelled_task_cancels_its_composition(flow, shop):
     handle = shop.checkout.send(shop.Order(1, ["samovar"]))
     handle.cancel()
