@@ -19,9 +19,10 @@ from celery.utils.imports import load_extension_class_names, symbol_by_name
 
 from celery import beat, signals
 from celery.schedules import crontab, schedule
+from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.portable.tasks.derived_ids import derived_id
 
-TASK, PROCESSOR, SOCKET = "flowctl.beat", "celery-beat", "check"
+TASK, PROCESSOR, SOCKET = "flowctl.beat", BEAT_PROCESSOR, "check"
 CHECK_EVERY, SCHEDULER_EVERY = 10, 5
 """Seconds between the calls that check entries, and between those for a scheduler of the application."""
 _CLEANUP = "celery.backend_cleanup"
@@ -210,7 +211,7 @@ def _run_scheduler(app: Any) -> None:
 def _claim_turn(app: Any) -> bool:
     """Record that this process has the turn; return whether it also had the last one.
 
-    Several processes take turns during a canary, or on several agents.
+    Two processes can take turns for a moment, while one replaces the other.
     """
     key = f"{TASK}.{app.main}.turn"
     had_last = bool(app.backend.get_task_meta(key, cache=False).get("result") == _PROCESS)

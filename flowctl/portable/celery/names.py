@@ -11,6 +11,8 @@ from flowctl.portable.tasks.derived_ids import derived_id, is_id
 
 OTHER_TASKS = "other-tasks"
 """In each processor, the socket for tasks that have no socket there; also the `task` of this socket."""
+BEAT_PROCESSOR = "celery-beat"
+"""Runs the scheduler of an application. As `celery beat`, it must be one process."""
 _LONGEST = 63
 _UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.recipe.load.beat_entries import BeatEntry, with_entries
 from flowctl.recipe.load.build import TIMES, Values, build
 from flowctl.recipe.load.read import plain_value, read
@@ -175,6 +175,8 @@ class _Merge:
         for name in {**self.queues, **declared}:
             values = declared.get(name, {})
             start = {} if "source" in values and name != head else shared
+            if name == BEAT_PROCESSOR:
+                start = {key: value for key, value in start.items() if key not in _SIZES}
             sockets = moved.get(name, {}) | values.get("sockets", {})
             found[name] = self._processor(
                 name, _override(start, values) if name != head else values, sockets

@@ -13,7 +13,9 @@ from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout, R
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus
+from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.recipe.changes import canary_changes
+from flowctl.recipe.changes.diff import Change
 from flowctl.services import change_log, waiting
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
@@ -41,7 +43,7 @@ def with_canary(
     changes = planned.changes
     if not share or changes.is_empty:
         return planned
-    changed = (change.name for change in canary_changes.new_code(changes))
+    changed = (change.name for change in canary_changes.new_code(changes) if not _is_beat(change))
     chosen = tuple(name for name in changed if names is None or name in names)
     others = list(canary_changes.immediate(changes, chosen))
     if not chosen:
@@ -60,6 +62,12 @@ def with_canary(
         canary=PlannedRollout(processors=chosen, share=share, within=within),
         warnings=(*planned.warnings, *warnings),
     )
+
+
+def _is_beat(change: Change) -> bool:
+    """Return whether a change is that of Celery's scheduler, of which two versions cannot run side by side."""
+    is_celery = isinstance(change.after, ProcessorSpec) and bool(change.after.source.celery)
+    return is_celery and change.name == BEAT_PROCESSOR
 
 
 def defaults(planned: Plan) -> dict[str, Canary]:

@@ -17,7 +17,7 @@ from flowctl.errors import RecipeError, Refused
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, python_flows, renaming
+from flowctl.services.networks import applying, canaries, python_flows, renaming
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
@@ -298,3 +298,22 @@ def test_the_network_in_the_settings_of_django_also_gets_celery(
     monkeypatch.setattr(applications, "probe", probe)
     (recipe,) = python_flows.read("--celery shop --django shop.settings", control=control)
     assert recipe.spec.name == "staging"
+
+
+def test_beat_stays_one_process_beside_a_shared_concurrency_and_a_canary(
+    control: Control, found: dict[str, Any]
+) -> None:
+    beat = {"concurrency": 1, "sockets": {"other-tasks": {"task": "other-tasks"}}}
+    found["description"] = structs.replace(
+        TASKS, processors={**TASKS.processors, "celery-beat": beat}
+    )
+    everything = "{source: {project: ., celery: shop}, concurrency: 4}"
+    Path("r.yaml").write_text(f"network: shop\nprocessors: {{all: {everything}}}")
+    apply(control, "r.yaml")
+    sizes = {item.name: item.concurrency for item in control.store.flows.spec("shop").processors}
+    assert sizes == {"celery": 4, "celery-beat": 1}
+    Path("shop.py").write_text("# a new version")
+    (plan,) = applying.plan(control, python_flows.read("r.yaml", control=control))
+    tried = canaries.with_canary(control, plan, 50)
+    assert tried.canary.processors == ("celery",)
+    assert "celery-beat" in warning(tried, "not in the canary")
