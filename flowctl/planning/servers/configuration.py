@@ -29,8 +29,8 @@ create_main_cluster = false
 """,
     "/etc/systemd/system/postgresql@.service.d/flowctl.conf": f"""{_HEADING}\
 [Service]
-# After a kill or a crash, but not after `pg_ctlcluster stop`.
-Restart=on-abnormal
+# The packaged unit ignores the signal that ended Postgres, so `on-abnormal` would never apply.
+Restart=on-failure
 RestartSec=2
 """,
     "/etc/systemd/system/epmd.socket.d/flowctl.conf": f"""{_HEADING}\

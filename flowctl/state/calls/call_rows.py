@@ -10,7 +10,7 @@ from msgspec.structs import astuple
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls.relay_conditions import error_of
+from flowctl.state.calls.call_conditions import error_of
 from flowctl.state.db.bulk_sql import Row, insert_new, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import (

@@ -19,15 +19,16 @@ from flowctl.model.calls.values import JSON, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
-from flowctl.state.calls.call_conditions import IS_CALL, conditions_of
+from flowctl.state.calls.call_conditions import (
+    HAS_OWN_FAILURE,
+    IS_CALL,
+    IS_RELAY,
+    OWN_STATUS,
+    conditions_of,
+)
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.left_values import delete_values
-from flowctl.state.calls.relay_conditions import (
-    HAS_OWN_FAILURE,
-    IS_RELAY,
-    OWN_STATUS,
-)
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
