@@ -7,17 +7,15 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.messages import RESULT_PLUG, Failure
+from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.states import CallStatus
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import within
-from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, STEP_MARK, CallRow
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
 
-_MARK = "(step)"
-"""Begins the column `error` of a call that fails with a step; not every account may read `failure`."""
-FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(_MARK)}) = '{_MARK}')"
+FAILS_WITH_STEP = f"(status = 'failed' AND substr(error, 1, {len(STEP_MARK)}) = '{STEP_MARK}')"
 """`Call.fails_with_step`."""
 IS_RELAY = (
     f"(plug = '{RESULT_PLUG}' AND replays = ''"
@@ -28,12 +26,6 @@ IS_CALL = SQL(f"NOT {IS_RELAY}")
 HAS_OWN_FAILURE = f"(status = 'failed' AND NOT {FAILS_WITH_STEP})"
 OWN_STATUS = f"CASE WHEN {FAILS_WITH_STEP} THEN 'finished' ELSE status END"
 """The status by the outcome of the function alone."""
-
-
-def error_of(failure: Failure) -> str:
-    """Return a failure as the column `error` has it, before it is shortened."""
-    text = f"{failure.type}: {failure.message}"
-    return f"{_MARK} {text}" if failure.is_of_step else text
 
 
 def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:

@@ -9,8 +9,8 @@ from typing import Any
 from msgspec.structs import astuple
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Failure
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.calls.call_conditions import error_of
 from flowctl.state.db.bulk_sql import Row, insert_new, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import (
@@ -22,7 +22,7 @@ from flowctl.state.db.fields import (
     encode,
     micros,
 )
-from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, CallRow
+from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, STEP_MARK, CallRow
 from flowctl.text.approval_links import hide_links
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
@@ -99,3 +99,9 @@ def write_calls(database: Database, calls: Iterable[Call], rule: str = PROGRESS)
     # Sorted, so that transactions lock the rows in the same order.
     rows = [call_row(database, call) for call in sorted(calls, key=lambda call: call.id)]
     return upsert(database, "call", COLUMNS, rows, rule)
+
+
+def error_of(failure: Failure) -> str:
+    """Return a failure as the column `error` has it, before it is shortened."""
+    text = f"{failure.type}: {failure.message}"
+    return f"{STEP_MARK} {text}" if failure.is_of_step else text

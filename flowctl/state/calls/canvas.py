@@ -43,8 +43,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
-from flowctl.state.calls.call_conditions import error_of
-from flowctl.state.calls.call_rows import write_calls
+from flowctl.state.calls.call_rows import error_of, write_calls
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow

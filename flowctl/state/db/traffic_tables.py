@@ -22,6 +22,8 @@ from flowctl.state.db.tables import Table
 _UNRUN = "({0}worker = '' AND {0}started_at IS NULL AND {0}status IN ('failed', 'cancelled'))"
 IS_UNRUN, CALL_IS_UNRUN = _UNRUN.format(""), _UNRUN.format("call.")
 """The SQL condition that a call ended without a worker; if its message returns, it runs."""
+STEP_MARK = "(step)"
+"""Begins the column `error` of a call that fails with a step; not every account may read `failure`."""
 IS_UNFINISHED = "status <> 'finished'"
 """The SQL condition of the index on the status of calls; SQLite uses it only for queries that repeat this."""
 CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
