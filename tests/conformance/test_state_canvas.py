@@ -191,6 +191,15 @@ def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
     assert set(rows(store).values()) == {0}
 
 
+def test_duplicate_of_a_failed_step_that_returns_keeps_the_failure(store: Store) -> None:
+    (bad,) = starts(store, parallel(step("a.mark")))
+    conclude(store, failure_commit(bad))
+    assert store.traffic.retries.restore([bad.message.id]) == 0
+    assert store.traffic.calls.get("root").status is CallStatus.FAILED
+    (breakage,) = store.traffic.retries.breakages(canvases=["root"])
+    assert breakage.cause == bad.message.id
+
+
 def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
     store: Store,
 ) -> None:

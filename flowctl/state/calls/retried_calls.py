@@ -161,5 +161,9 @@ class RetriedCalls(Repository):
             ],
         )  # fmt: skip
         count = record_reopened(self.database, failed, CallStatus.QUEUED, **values)
-        Canvases(self.database).reopen(ids)
+        # A duplicate of a failed step may move, as during a renaming, but does not run again.
+        has_ended = CallRow.status.in_([CallStatus.FAILED, CallStatus.CANCELLED])
+        rows = select(self.database, [CallRow.id], CallRow.id.in_(list(ids)), has_ended)
+        ended = {id_ for (id_,) in rows}
+        Canvases(self.database).reopen([id_ for id_ in ids if id_ not in ended])
         return count
