@@ -2,6 +2,7 @@
 
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import psutil
 
@@ -16,12 +17,20 @@ def freeze(pid):
         process.suspend()
         until(lambda: process.status() == psutil.STATUS_STOPPED, "the process stops")
         logs = [file.path for file in process.open_files() if file.path.endswith("-wal")]
-        if all(_is_writable(log.removesuffix("-wal")) for log in logs):
+        if all(_is_writable(log.removesuffix("-wal")) for log in logs) and not _has_gate(process):
             return True
         process.resume()
         return False
 
     until(is_frozen_without_lock, "the process stops outside of a transaction")
+
+
+def _has_gate(process):
+    """Return whether a process holds a lock of a `Gate`, which it takes before a transaction and releases after it."""
+    gates = [file for file in process.open_files() if Path(file.path).name in ("turn", "write")]
+    return any(
+        "FLOCK" in Path(f"/proc/{process.pid}/fdinfo/{file.fd}").read_text() for file in gates
+    )
 
 
 def _is_writable(path):

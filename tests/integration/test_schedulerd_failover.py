@@ -77,6 +77,8 @@ class Schedulers:
             process.send_signal(signal.SIGCONT)
             process.kill()
             process.wait()
+        for log in sorted(self.home.glob("s*.log")):  # pytest shows them after a failure
+            print(log.name, log.read_text(), sep="\n")
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
