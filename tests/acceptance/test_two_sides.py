@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agentd.worker.call.status_file import read_status
 from flowctl.client import Flow
 from flowctl.model.cluster.rollouts import Rollout
 from flowctl.services.control import Control
@@ -62,6 +63,11 @@ class Shop:
         now = self.control.clock.now
         until(lambda: (since := self.rollout.serving_at) and since < now(), "the canary is loaded")
 
+    def has_canary(self) -> bool:
+        """Return whether any worker still starts calls of a canary."""
+        reports = [read_status(str(path)) for path in self.folder.parent.rglob("*.status")]
+        return any(report and report.canary for report in reports)
+
     def send(self, count: int) -> None:
         self.folder.with_name("ledger").write_text("")
         self.flow["first.start"].send_many(range(count))
@@ -92,7 +98,8 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
 def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
     control = shop.control
     shop.release("a", 0)
-    shop.release("b", 40)
+    (stable_may_run := shop.folder.with_name("stable may run")).touch()
+    shop.release("b", 40, needed=str(stable_may_run))
     shop.await_division()
     os.kill(shop.cluster.workers(control)[0].pid, signal.SIGKILL)
     shop.send(40)
@@ -108,7 +115,12 @@ def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
     pids = {worker.pid for worker in shop.cluster.workers(control)}
     shop.send(100)
     assert set(shop.ended(45)) == {"b b"}
+    # Each worker learns of a verdict by itself, so the runs wait until both have.
+    stable_may_run.unlink()
+    assert shop.has_canary()
     canaries.withdraw(control, shop.rollout, "")
+    until(lambda: not shop.has_canary(), "both workers follow the withdrawal")
+    stable_may_run.touch()
     assert set(shop.ended(99)) == {"b b"}
     needed.touch()
     assert shop.ended(100).total() == 100
