@@ -10,7 +10,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.entries import DELETED, SIZED, Entry, chord_id, sends_id
+from flowctl.portable.celery.entries import BEAT, DELETED, SIZED, Entry, chord_id, sends_id
 from flowctl.state.store import Store
 from tests.stores import apply, call, finished_commit, outgoing, shop
 
@@ -69,6 +69,12 @@ def test_only_the_first_send_of_a_task_gets_its_own_call_id(store: Store) -> Non
     ids += claim("shop", [("a", True)]) + claim("mail", [("a", True)])
     assert (ids[0], len({*ids, "ended", "b"})) == ("a", 8)
     assert len(store.traffic.entries.members("shop", sends_id("a"))) == 3
+
+
+def test_retention_keeps_the_records_of_beat(store: Store) -> None:
+    store.traffic.entries.write("shop", [Entry("old", "PROGRESS"), Entry("times", BEAT)])
+    store.traffic.entries.expire(SystemClock().now() + timedelta(days=1))
+    assert states(store, "shop", "old", "times") == {"times": BEAT}
 
 
 def test_retention_keeps_the_old_parts_of_a_chord_that_advances(store: Store) -> None:

@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from celery import Celery, Task
+from celery.backends.cache import CacheBackend
 from celery.beat import BeatLazyFunc, Scheduler, Service
 from celery.schedules import BaseSchedule, crontab, schedstate, schedule
 from celery.signals import beat_init, before_task_publish
@@ -40,6 +41,17 @@ def application(**settings: Any) -> Celery:
     app.conf.update(result_expires=None, **settings)
     app.task(name="shop.add", shared=False)(add)
     return app
+
+
+def records(app: Celery, since: datetime = NOON - timedelta(days=3650)) -> beat.Records:
+    """Return records that are apart from the result backend of the application."""
+    backend = CacheBackend(app, backend="memory")
+    backend.task_keyprefix = b"network-"
+    return beat.Records(backend, since)
+
+
+def register(app: Celery) -> None:
+    beat.register(app, records(app), lambda: None)
 
 
 def sockets(app: Celery) -> tuple[dict[str, Any], list[str]]:
@@ -217,7 +229,7 @@ def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> Non
     }
     app = application(beat_schedule=entries)
     app.main = "custom"  # the backend is shared by the tests
-    beat.register(app, lambda: None)
+    register(app)
     sent = sent_ids(app)
 
     def check(seconds: int, *names: str) -> list[str]:
@@ -225,9 +237,9 @@ def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> Non
         return app.tasks[beat.TASK].run(["a", *names])
 
     assert (check(0), check(10), times.checks) == ([], [], 1)
-    before = app.backend.get_task_meta("flowctl.beat.custom")["result"]
+    before = records(app).read("flowctl.beat.custom")
     assert (check(60), check(70)) == (["a"], [])
-    app.backend.store_result("flowctl.beat.custom", before, "SCHEDULED")  # as after a crash
+    records(app).write("flowctl.beat.custom", before)  # as after a crash
     assert check(80) == ["a"]
     assert sent[0] == sent[1]
     times.is_dirty = False
@@ -243,8 +255,22 @@ def test_a_new_executor_does_not_wait_for_the_check_of_an_earlier_interval(monke
     for seconds in 6 * 3600, 5:
         monkeypatch.setattr(beat, "_checked_entries", set())
         app = application(beat_schedule={"shortened": {"task": "shop.add", "schedule": seconds}})
-        rests.append(beat._Entries(app, ["shortened"]).tick())
+        rests.append(beat._Entries(app, records(app), ["shortened"]).tick())
     assert rests[1] <= 5 < rests[0]
+
+
+@pytest.mark.parametrize(("minutes_since_added", "expected"), [(120, ["a"]), (1, [])])
+def test_times_of_0_5_0_count_unless_the_processor_was_added_since(minutes_since_added, expected):
+    app = application(beat_schedule={"a": {"task": "shop.add", "schedule": 1800}})
+    app.main = f"added-{minutes_since_added}"
+    app.now = lambda: NOON
+    sent_ids(app)
+    times = [(NOON - timedelta(minutes=minutes)).isoformat() for minutes in (60, 55)]
+    app.backend.store_result(f"flowctl.beat.{app.main}", {"a": times}, "SCHEDULED")
+    since = NOON - timedelta(minutes=minutes_since_added)
+    entries = beat._Entries(app, records(app, since), ["a"])
+    entries.tick()
+    assert entries.sent == expected
 
 
 def test_a_check_waits_for_entries_that_are_due_before_the_next_one(monkeypatch) -> None:
@@ -254,7 +280,7 @@ def test_a_check_waits_for_entries_that_are_due_before_the_next_one(monkeypatch)
     clock = SimpleNamespace(monotonic=lambda: sum(elapsed), sleep=elapsed.append)
     monkeypatch.setattr(beat, "time", clock)
     app.now = lambda: NOON + timedelta(seconds=sum(elapsed))
-    beat.register(app, lambda: None)
+    register(app)
     sent = sent_ids(app)
     for start in range(0, 150, beat.CHECK_EVERY):
         elapsed[:] = [start]
@@ -287,7 +313,7 @@ def test_scheduler_of_the_application_runs_in_place_of_all_schedules() -> None:
     found, (remark,) = sockets(app)
     assert [name for name, keys in found.items() if "every" in keys] == ["celery-beat.check"]
     assert remark.startswith("beat_scheduler: ")
-    beat.register(app, lambda: None)
+    register(app)
     sent = sent_ids(app)
     for _ in range(2):
         app.tasks[beat.TASK].run(None)
@@ -296,7 +322,7 @@ def test_scheduler_of_the_application_runs_in_place_of_all_schedules() -> None:
 
 def test_a_scheduler_is_made_anew_after_the_turn_of_another_process(monkeypatch) -> None:
     app = application(beat_scheduler=STORED)
-    beat.register(app, lambda: None)
+    register(app)
     sent_ids(app)
     used = []
     for process in ("first", "first", "second", "first"):
@@ -327,7 +353,7 @@ def test_a_scheduler_is_started_closed_and_replaced_as_by_celery_beat() -> None:
             seen.append("close")
 
     app = application(beat_scheduler=Locking)
-    beat.register(app, lambda: None)
+    register(app)
     for _ in range(2):
         app.tasks[beat.TASK].run(None)
     beat.close(app)

@@ -7,6 +7,7 @@ import os
 import signal
 import threading
 from contextvars import ContextVar
+from datetime import datetime
 from typing import Any, ClassVar
 
 from celery import signals
@@ -24,6 +25,7 @@ from ..running_call import current
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
+from .backend import ExecutorBackend, StoredByTask
 from .lifetime import Lifetime
 from .received import announce, report_unknown
 from .task_requests import request_of
@@ -47,6 +49,7 @@ class Application:
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
+        self._created_at = datetime.fromisoformat(setup["created_at"])
         self.app = load(setup["celery"], self._prepare)
         self._lifetime = Lifetime(self.app.conf)
         self._worker = Worker(self.app, place["processor"], self._calls)
@@ -61,10 +64,12 @@ class Application:
 
     def _prepare(self, app: Any) -> None:
         transport.install(app, self.running)
-        self.has_backend = results.install(
-            app, lambda: self.running("use the result backend").stored
-        )
-        beat.register(app, lambda: self.running("send").outbox.raise_refusal())
+        self.has_backend = results.install(app, self._stored)
+        records = beat.Records(ExecutorBackend(app, self._stored), self._created_at)
+        beat.register(app, records, lambda: self.running("send").outbox.raise_refusal())
+
+    def _stored(self) -> StoredByTask:
+        return self.running("use the result backend").stored
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.

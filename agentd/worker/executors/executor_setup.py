@@ -80,6 +80,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
             "home": spec.original.network if spec.original else identity.network,
             "prefix": f"{spec.original.user}-" if spec.original else "",
         },
+        "created_at": assignment.processor.created_at.isoformat(),
         "key_scopes": assignment.names.key_scopes,
         "overrides": {
             socket.task.name: socket.task.code

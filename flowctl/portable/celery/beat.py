@@ -19,6 +19,7 @@ from celery.utils.imports import load_extension_class_names, symbol_by_name
 
 from celery import beat, signals
 from celery.schedules import crontab, schedule
+from flowctl.portable.celery.entries import BEAT
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.portable.tasks.derived_ids import derived_id
 
@@ -84,7 +85,27 @@ def check_interval(app: Any, checked: Iterable[Any]) -> float:
     return interval(app, max(1.0, min([CHECK_EVERY, *intervals])))
 
 
-def register(app: Any, raise_refusal: Callable[[], None]) -> None:
+class Records(NamedTuple):
+    """Where the task keeps its state: in its network, because the application's result backend may be shared, and expires."""
+
+    backend: Any
+    since: datetime
+    """When its processor was added. Before that, schedules may have run the same entries."""
+
+    def read(self, key: str) -> Any:
+        """Return a record; None if there is none."""
+        return _stored(self.backend, key)
+
+    def write(self, key: str, value: Any) -> None:
+        """Store a record, which retention keeps."""
+        self.backend.store_result(key, value, BEAT)
+
+
+def _stored(backend: Any, key: str) -> Any:
+    return backend.get_task_meta(key, cache=False).get("result")
+
+
+def register(app: Any, records: Records, raise_refusal: Callable[[], None]) -> None:
     """Add the task to an application.
 
     Each of its sends must be committed at once, because schedulers then store the entry as done.
@@ -93,8 +114,8 @@ def register(app: Any, raise_refusal: Callable[[], None]) -> None:
 
     def check(names: list[str] | None) -> list[str] | None:
         if names is not None:
-            return _check_entries(app, names)
-        _run_scheduler(app)
+            return _check_entries(app, records, names)
+        _run_scheduler(app, records)
         raise_refusal()
         return None
 
@@ -106,7 +127,7 @@ _checked_entries: set[str] = set()
 
 
 class _Times(NamedTuple):
-    """What the result backend keeps for an entry, in ISO format."""
+    """What is stored for an entry, in ISO format."""
 
     last_run: str
     next_check: str
@@ -115,14 +136,25 @@ class _Times(NamedTuple):
 class _Entries:
     """Some entries of `beat_schedule`, during one call."""
 
-    def __init__(self, app: Any, names: list[str]) -> None:
+    def __init__(self, app: Any, records: Records, names: list[str]) -> None:
         self._app = app
+        self._records = records
         self._key = f"{TASK}.{app.main}"
         self.checked = [entry for name, entry in entries(app).items() if name in names]
-        stored = app.backend.get_task_meta(self._key, cache=False).get("result") or {}
-        self._times = {name: _Times(*times) for name, times in stored.items()}
+        self._times = self._read_times()
         self.sent: list[str] = []
         self.errors: list[Exception] = []
+
+    def _read_times(self) -> dict[str, _Times]:
+        stored = self._records.read(self._key)
+        if stored is None:  # 0.5.0 used the backend of the application
+            stored = _stored(self._app.backend, self._key) or {}
+        found = {name: _Times(*times) for name, times in stored.items()}
+        return {
+            name: times
+            for name, times in found.items()
+            if datetime.fromisoformat(times.next_check) >= self._records.since
+        }
 
     def tick(self) -> float:
         """Send the entries that are due, and return the seconds until the next check."""
@@ -130,7 +162,7 @@ class _Entries:
         if times != self._times:
             self._times = times
             values = {name: list(both) for name, both in times.items()}
-            self._app.backend.store_result(self._key, values, "SCHEDULED")
+            self._records.write(self._key, values)
         now = self._app.now()
         rests = (datetime.fromisoformat(both.next_check) - now for both in times.values())
         return max(_SHORTEST_REST, min(rests, default=_LONGEST_REST).total_seconds())
@@ -168,9 +200,9 @@ class _Entries:
         return started
 
 
-def _check_entries(app: Any, names: list[str]) -> list[str]:
+def _check_entries(app: Any, records: Records, names: list[str]) -> list[str]:
     """Send those of these entries that are due, and return their names."""
-    some = _Entries(app, names)
+    some = _Entries(app, records, names)
     _take_turn(some.tick, check_interval(app, some.checked))
     if some.errors:
         raise some.errors[0]
@@ -190,9 +222,9 @@ def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
         time.sleep(rest)
 
 
-def _run_scheduler(app: Any) -> None:
+def _run_scheduler(app: Any, records: Records) -> None:
     """Give the application's scheduler a turn. One that raises is replaced, as `celery beat` would be."""
-    if not _claim_turn(app):
+    if not _claim_turn(records):
         close(app)  # its entries lack what the other one has sent
     if app in _schedulers:
         try:
@@ -208,15 +240,15 @@ def _run_scheduler(app: Any) -> None:
     _use_scheduler(app)
 
 
-def _claim_turn(app: Any) -> bool:
+def _claim_turn(records: Records) -> bool:
     """Record that this process has the turn; return whether it also had the last one.
 
     Two processes can take turns for a moment, while one replaces the other.
     """
-    key = f"{TASK}.{app.main}.turn"
-    had_last = bool(app.backend.get_task_meta(key, cache=False).get("result") == _PROCESS)
+    key = f"{TASK}.turn"
+    had_last = bool(records.read(key) == _PROCESS)
     if not had_last:
-        app.backend.store_result(key, _PROCESS, "SCHEDULED")
+        records.write(key, _PROCESS)
     return had_last
 
 

@@ -17,6 +17,8 @@ NO_RESULT = b'{"$celery":"ignored"}'
 """The result of a call for which Celery stores none: with `ignore_result`, after `Ignore` or `replace`."""
 DETAILS, FORGOTTEN, DELETED = "$details", "$forgotten", "$deleted"
 """States: the entry adds to the result of the call; it hides the record; it removes an entry or a chord."""
+BEAT = "$beat"
+"""The state of the records of `flowctl.beat`, which last as long as their network."""
 CHORD_TASK, FAILURE_TASK = "flowctl.chord", "flowctl.failure"
 """The tasks that workers send: for a complete chord, and for a call that ended without Celery's code."""
 SIZED = 1 << 40

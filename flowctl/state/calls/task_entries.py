@@ -12,6 +12,7 @@ from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import TERMINAL
 from flowctl.portable.celery.entries import (
+    BEAT,
     CHORD_ID_LENGTH,
     DELETED,
     SIZED,
@@ -115,7 +116,7 @@ class TaskEntries(Repository):
         return [CallId(id_) for _, id_ in calls]
 
     def expire(self, before: datetime, network: str = "") -> None:
-        """Delete the entries from before a time, except the members of chords that have advanced since."""
+        """Delete the entries from before a time, except the records of beat, and the members of chords that have advanced since."""
         while not self._expire_some(before, network):
             pass
 
@@ -127,7 +128,7 @@ class TaskEntries(Repository):
             count.id == fn.SUBSTR(row.id, 1, CHORD_ID_LENGTH),
             count.at >= before,
         )
-        where = ~fn.EXISTS(advanced), *within(row, network=network)
+        where = ~fn.EXISTS(advanced), row.state != BEAT, *within(row, network=network)
         return expire(self.database, row, before, *where)[1]
 
 
