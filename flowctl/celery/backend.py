@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Any
+from uuid import UUID
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import raise_outage
-from flowctl.errors import Misconfigured, Unavailable
+from flowctl.errors import Misconfigured, StateDenied, Unavailable
+from flowctl.model.ids import is_id
 from flowctl.portable.celery.entries import Entry, TaskRecord
 from flowctl.portable.celery.other_brokers import overriding_url
 from flowctl.portable.celery.states import RecordBackend
@@ -24,8 +27,16 @@ class Backend(RecordBackend):
         super().__init__(app, **options)
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
-        """Return the outcomes and entries with these IDs."""
-        return task_records.read(CLUSTER.session.control, CLUSTER.network(self.app), ids)
+        """Return the outcomes and entries with these IDs, also those of tasks that were sent to another application."""
+        control, own = CLUSTER.session.control, CLUSTER.network(self.app)
+        found = task_records.read(control, own, ids)
+        for network in CLUSTER.applied_networks() - {own}:
+            # An ID that the application has chosen may mean another task in another network.
+            missing = set(filter(_is_random, ids)) - {record.id for record in found}
+            if missing:
+                with suppress(StateDenied):
+                    found += task_records.read(control, network, sorted(missing))
+        return found
 
     def write(self, entry: Entry) -> None:
         """Store an entry."""
@@ -37,3 +48,7 @@ class Backend(RecordBackend):
     def exception_safe_to_retry(self, exc: Any) -> bool:
         """Return whether `result_backend_always_retry` applies to an error."""
         return isinstance(exc, Unavailable)
+
+
+def _is_random(call_id: str) -> bool:
+    return is_id(call_id) and UUID(call_id).version == 4

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import sys
 from contextlib import suppress
+from traceback import walk_stack
 from typing import Any
 
-from celery import _state
+from celery import Celery, _state
 from msgspec import structs
 
 from flowctl.celery import probes
@@ -27,13 +29,28 @@ from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
 
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+_SENDING_MODULES = ("celery.app.base", "celery.app.control")
+
+
+def _calling_application() -> Any:
+    """Return the application whose `send_task` or `control` is running; None if there is none.
+
+    kombu does not name it, and applications with the same settings share their connections.
+    """
+    for frame, _ in walk_stack(sys._getframe()):  # noqa: SLF001
+        if frame.f_globals.get("__name__") in _SENDING_MODULES:
+            owner = frame.f_locals.get("self")
+            return owner if isinstance(owner, Celery) else getattr(owner, "app", None)
+    return None
 
 
 class Channel(channel.Channel):
     """Publishes to the cluster; a task is durable when `apply_async` returns."""
 
     def application(self, task: str) -> Any:
-        """Return the application that most likely sends: kombu does not name it, and threads have no current one."""
+        """Return the application that sends; for a caller of kombu itself, the most likely one."""
+        if (app := _calling_application()) is not None and uses_flowctl(app):
+            return app
         apps = [_state.get_current_app(), *_state._get_active_apps()]  # noqa: SLF001
         options = self.transport.client.transport_options
         return max(

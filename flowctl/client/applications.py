@@ -92,6 +92,10 @@ class ApplicationCluster(ABC, Generic[App]):
         except NotFound:  # it may have been applied a moment ago
             return self._choose(self._networks(is_urgent=True), app, task)
 
+    def applied_networks(self) -> set[str]:
+        """Return the networks of all applications."""
+        return set(self._networks())
+
     def sockets(self, app: App, task: str = "") -> dict[str, Socket]:
         """Return the sockets of an application by name; raises as `network` does."""
         network = self.network(app, task)

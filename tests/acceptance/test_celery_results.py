@@ -36,7 +36,7 @@ def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., No
         recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
         cluster.flowctl("apply", str(recipe), "--wait")
 
-    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=12).start()
+    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=16).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
@@ -242,6 +242,23 @@ def test_extended_results_in_pickle(apply: Callable[..., None]) -> None:
     assert app.backend.get_task_meta(result.id)["order"] == 7
 
 
+def test_two_applications_in_one_process_keep_their_networks(apply: Callable[..., None]) -> None:
+    apps = [Celery(name, set_as_current=False, backend="flowctl://") for name in ("left", "right")]
+    for app in apps:
+        apply(app.main)
+        app.conf.broker_transport = "flowctl.celery:Transport"
+    left, right = apps
+    calls = CLUSTER.session.control.store.traffic.calls
+    for app in apps:
+        result = app.send_task(f"{MODULE}.add", (1, 2))
+        assert result.get(TIMEOUT) == 3
+        assert calls.get(result.id.replace("-", "")).network == app.main
+    assert left.AsyncResult(result.id).get(TIMEOUT) == 3
+    chosen = right.send_task(f"{MODULE}.add", (1, 2), task_id="daily")
+    assert chosen.get(TIMEOUT) == 3
+    assert left.AsyncResult("daily").state == "PENDING"
+
+
 def test_another_backend_is_kept(apply: Callable[..., None], tmp_path: Path) -> None:
     app = sender(apply, "kept", result_backend=f"file://{tmp_path}")
     header = [app.signature(f"{MODULE}.add", (n, n)) for n in (1, 2)]
@@ -267,4 +284,4 @@ def test_another_backend_gets_only_the_results_that_celery_would_store(
         finished = CallFilter(network="tidy", socket=socket, status=("finished",))
         until(partial(calls.count, finished), f"a finished call of {socket}")
     stored = {file.name.removeprefix("celery-task-meta-") for file in tmp_path.iterdir()}
-    assert stored == {died.id, "flowctl.beat.canvases"}
+    assert stored == {died.id}

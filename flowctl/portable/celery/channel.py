@@ -59,8 +59,8 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         super().__init__(connection, **options)
         self.transport = connection
         """Unlike `connection`, it stays when the channel is closed."""
-        self._known: dict[str, tuple[Any, tuple[str, ...]]] = {}
-        """The application and the parameters of each task that was sent."""
+        self._known: dict[tuple[Any, str], tuple[str, ...]] = {}
+        """The parameters of each task that was sent, by its application and its name."""
 
     @abstractmethod
     def application(self, task: str) -> Any:
@@ -126,16 +126,18 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
                 f'cannot publish to "{exchange or routing_key}": flowctl carries only tasks; '
                 "use a separate kombu.Connection for other messages"
             )
-        app, parameters = self._known.get(task) or self._look_up(task)
+        app = self.application(task)
+        parameters = self._look_up(task, app)
         message["properties"]["delivery_info"] = {"exchange": exchange, "routing_key": routing_key}
         queue = self._queue(app, exchange, routing_key) if exchange else routing_key
         self.send(task_message(message, queue, app, parameters), app)
 
-    def _look_up(self, task: str) -> tuple[Any, tuple[str, ...]]:
-        app = self.application(task)
+    def _look_up(self, task: str, app: Any) -> tuple[str, ...]:
         if task not in app.tasks:
-            return app, self.parameters(task, app)
-        return self._known.setdefault(task, (app, parameters_of(app.tasks[task])))
+            return self.parameters(task, app)
+        if (app, task) not in self._known:
+            self._known[app, task] = parameters_of(app.tasks[task])
+        return self._known[app, task]
 
     def _queue(self, app: Any, exchange: str, routing_key: str) -> str:
         """Return the queue that is bound to an exchange; Celery's workers would have declared the bindings."""
