@@ -23,6 +23,7 @@ from flowctl.model.calls.canvas import (
     Pipeline,
     Segment,
     Step,
+    first_sockets,
     name_of,
     nodes,
 )
@@ -39,7 +40,7 @@ from flowctl.model.calls.messages import (
 from flowctl.model.calls.tags import TagRow, given_rows
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, call_ids
+from flowctl.model.ids import CallId, RunId, call_ids, canvas_scope
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
@@ -131,8 +132,9 @@ def prepare(
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
-    scope = control.store.renaming.history().network_scope(home) if options.key else home
-    ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
+    owners = _first_tasks(program, known) if composed and options.key else []
+    scope = _scope_of_keys(control, home, owners) if options.key else ""
+    ids = call_ids(scope, options.key, range(first, first + len(payloads)))
     ids = keys.latest_ids(control, home, options.key, ids)
     name, attributes = name_of(program), run_attributes(options)
     canvases = [
@@ -161,6 +163,18 @@ def prepare(
         tags=tags,
         is_keyed=bool(options.key),
     )
+
+
+def _first_tasks(program: Node, known: Sequence[Socket]) -> list[Socket]:
+    names = first_sockets(program)
+    return [socket for socket in known if socket.name in names]
+
+
+def _scope_of_keys(control: Control, network: str, first_tasks: Sequence[Socket]) -> str:
+    """Return the scope of a composition, which its first task has; canvases share that of their network."""
+    if first_tasks:
+        return canvas_scope(min(socket.scope_of_keys for socket in first_tasks))
+    return canvas_scope(control.store.renaming.history().network_scope(network))
 
 
 def start(control: Control, begun: Begun) -> Committed:
