@@ -27,7 +27,7 @@ from flowctl.model.calls.canvas import (
     name_of,
 )
 from flowctl.model.calls.inputs import as_json
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.formats.references import split_list, whole_reference
 
@@ -211,7 +211,8 @@ def _is_last(node: Node, index: int) -> bool:
 
 def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     tolerant = tolerant_pattern(program, path)
-    if tolerant is None:
+    # The message of a removed step stays in its queue, and may still be given to another task.
+    if tolerant is None or failure.type == REMOVED:
         return Break(path, failure)
     node = at(program, tolerant)
     body = b"" if isinstance(node, Parallel) and node.omit else msgspec.json.encode(failure)
