@@ -26,7 +26,7 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, canvases, missing_calls
+from flowctl.services.calls import calls, cancellations, canvases, missing_calls, run_progress
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
 from flowctl.services.calls.results import RecordedCall
@@ -235,6 +235,15 @@ def test_a_handle_waits_for_a_call_whose_processor_was_renamed(control: Control)
     renaming.rename_processor(control, "n/b", "c")
     with pytest.raises(TimedOut, match="delayed until"):
         handle.result(0)
+
+
+def test_a_run_goes_on_while_a_former_queue_has_messages(control: Control) -> None:
+    socket = set_up(control, network())
+    renaming.rename_processor(control, "n/b", "c")
+    run, present = [stores.call(new_id())], {"n.c.work"}
+    assert not run_progress._may_be_queued(control, run, present)
+    calls.send(control, socket, ONE)
+    assert run_progress._may_be_queued(control, run, present)
 
 
 def test_a_canvas_fails_when_a_step_is_cancelled_that_no_worker_receives(control: Control) -> None:

@@ -261,6 +261,8 @@ def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> 
     """Return whether outputs of these calls are in the outbox or held, or the queues contain any message."""
     if stored_calls.holds_run(control, found[0].run_id):
         return True
+    # An open composition returns to the name that its task had at its start.
+    names = names | control.store.renaming.history().former(names).keys()
     owners = set(stored_calls.unsent_owners(control, names).values())
     if any(call.id in owners for call in found):
         return True
