@@ -191,6 +191,14 @@ def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
     assert set(rows(store).values()) == {0}
 
 
+def test_a_canvas_shows_the_failure_that_remains(store: Store) -> None:
+    bad, worse = starts(store, parallel(step("a.mark"), step("b.mark")))
+    conclude(store, failure_commit(bad), failure_commit(worse))
+    store.traffic.retries.reopen([bad.message.id])
+    conclude(store, success_commit(bad))
+    assert store.traffic.calls.get("root").failure.message == "parallel[1] (b.mark): bad row"
+
+
 def test_duplicate_of_a_failed_step_that_returns_keeps_the_failure(store: Store) -> None:
     (bad,) = starts(store, parallel(step("a.mark")))
     conclude(store, failure_commit(bad))

@@ -234,6 +234,7 @@ class Canvases:
             if call.status is CallStatus.FINISHED:
                 if has_failed:
                     self._clear_failures(canvas, [pointer.path])
+                    self._show_remaining_failure(canvas)
                 moves = complete_child(canvas.program, pointer.path, step.result or NULL)
                 changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:
@@ -350,16 +351,16 @@ class Canvases:
             self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), [row]
         )
         update(self._database, CanvasRow, [CanvasRow.id == canvas.id], failed=True)
-        error = hide_links(error_of(failure))
+        shown = _failure_columns(failure)
         is_open = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
         if not update(
             self._database, CallRow, is_open,
-            status=CallStatus.FAILED, finished_at=now, failure=hide_links(encode(failure)),
-            error=error[:500], outputs=CallRow.outputs + bool(canvas.exit),
+            status=CallStatus.FAILED, finished_at=now,
+            outputs=CallRow.outputs + bool(canvas.exit), **shown,
         ):  # fmt: skip
             return False
         event = Event(
-            id=0, at=now, kind="call", object=canvas.id, action="failed", note=error[:500],
+            id=0, at=now, kind="call", object=canvas.id, action="failed", note=shown["error"],
             network=canvas.network, run_id=canvas.run_id,
         )  # fmt: skip
         if not failure.is_of_step:
@@ -411,6 +412,20 @@ class Canvases:
             status=CallStatus.WAITING, finished_at=None, failure=None, error="",
         )  # fmt: skip
         self._close_reports(canvas)
+
+    def _show_remaining_failure(self, canvas: Canvas) -> None:
+        """Give a failed canvas a failure that it still has; its first one may have been repaired."""
+        row = CanvasFailureRow
+        rows = select(
+            self._database, [row.failure], row.canvas == canvas.id, order=[row.path], limit=1
+        )
+        is_failed = [CallRow.id == canvas.id, CallRow.status == CallStatus.FAILED]
+        for (failure,) in rows:
+            update(self._database, CallRow, is_failed, **_failure_columns(failure))
+
+
+def _failure_columns(failure: Failure) -> dict[str, str]:
+    return {"failure": hide_links(encode(failure)), "error": hide_links(error_of(failure))[:500]}
 
 
 def _as_failure_of(canvas: Canvas, step: Call, failure: Failure) -> Failure:
