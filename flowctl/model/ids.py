@@ -82,11 +82,6 @@ def keyed_call_id(socket: str, key: str) -> CallId:
     return CallId(keyed_id(socket, key))
 
 
-def canvas_scope(owner: str) -> str:
-    """Return the scope of the keys of canvases, from that of their network or their first task."""
-    return f"{owner}.canvas"
-
-
 def call_ids(scope: str, key: str, positions: Iterable[int]) -> list[CallId]:
     """Return the IDs of the calls at these positions of a send; random ones without a key.
 

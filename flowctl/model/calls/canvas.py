@@ -300,16 +300,6 @@ def nodes(program: Node) -> Iterator[tuple[int, Node]]:
         waiting.extend((depth + 1, child) for child in reversed(children(node)))
 
 
-def first_sockets(node: Node) -> set[str]:
-    """Return the sockets of the steps with which a tree begins."""
-    if isinstance(node, Step):
-        return {node.socket}
-    found = map(first_sockets, children(node))
-    if isinstance(node, Parallel):
-        return set().union(*found)
-    return next(filter(None, found), set())
-
-
 def name_of(node: Node) -> str:
     """Return the name of a node: its socket, or the name of its pattern."""
     return node.socket if isinstance(node, Step) else type(node).__name__.lower()

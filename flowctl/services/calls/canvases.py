@@ -23,7 +23,6 @@ from flowctl.model.calls.canvas import (
     Pipeline,
     Segment,
     Step,
-    first_sockets,
     name_of,
     nodes,
 )
@@ -40,7 +39,7 @@ from flowctl.model.calls.messages import (
 from flowctl.model.calls.tags import TagRow, given_rows
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId, RunId, call_ids, canvas_scope
+from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
@@ -52,7 +51,7 @@ from flowctl.services.calls.calls import cancelled_key, sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from flowctl.services.records import keys
+from flowctl.services.records import canvas_keys, keys
 
 MOST_NODES = 100_000
 """The maximum number of nodes of a tree; a segment makes many calls with one node."""
@@ -91,7 +90,7 @@ def send(
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
-        Refused: the key belongs to a cancelled canvas.
+        Refused: the key belongs to a cancelled canvas, or to other work.
     """
     begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
@@ -132,9 +131,8 @@ def prepare(
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
-    owners = _first_tasks(program, known) if composed and options.key else []
-    scope = _scope_of_keys(control, home, owners) if options.key else ""
-    ids = call_ids(scope, options.key, range(first, first + len(payloads)))
+    scope = control.store.renaming.history().network_scope(home) if options.key else home
+    ids = call_ids(f"{scope}.canvas", options.key, range(first, first + len(payloads)))
     ids = keys.latest_ids(control, home, options.key, ids)
     name, attributes = name_of(program), run_attributes(options)
     canvases = [
@@ -165,28 +163,18 @@ def prepare(
     )
 
 
-def _first_tasks(program: Node, known: Sequence[Socket]) -> list[Socket]:
-    names = first_sockets(program)
-    return [socket for socket in known if socket.name in names]
-
-
-def _scope_of_keys(control: Control, network: str, first_tasks: Sequence[Socket]) -> str:
-    """Return the scope of a composition, which its first task has; canvases share that of their network."""
-    if first_tasks:
-        return canvas_scope(min(socket.scope_of_keys for socket in first_tasks))
-    return canvas_scope(control.store.renaming.history().network_scope(network))
-
-
 def start(control: Control, begun: Begun) -> Committed:
     """Send canvases; they are durable when this returns.
 
     Raises:
-        Refused: their key belongs to cancelled canvases.
+        Refused: their key belongs to cancelled canvases, or to other work.
     """
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
     ended = control.store.traffic.calls.ended_calls(begun.ids()) if begun.is_keyed else []
     if len(ended) == len(begun.items) > 0 and all(_is_cancelled(control, call) for call in ended):
         raise cancelled_key(ended[0].id)
+    if begun.is_keyed and begun.items:
+        canvas_keys.refuse_other_work(control, begun.ids()[0], begun.sockets)
     if begun.tags:  # the commit waits for the disk
         control.store.tags.add_ahead(begun.tags, control.clock.now())
     committed = control.store.traffic.recorder.commit(begun.items)

@@ -17,7 +17,7 @@ from peewee import SQL, Case, fn
 
 from flowctl.errors import Conflict
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
-from flowctl.model.ids import canvas_scope, keyed_call_id
+from flowctl.model.ids import keyed_call_id
 from flowctl.model.networks.name_history import NameHistory, covers
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows, look_up
 from flowctl.state.db.database import (
@@ -316,8 +316,7 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     sockets = select(database, fields)
     homes = {network: history.network_scope(network) for network in {own[0] for own in sockets}}
     for network, processor, task, queue, scope in sockets:
-        scopes.append((scope or queue, queue))
-        scopes += [(canvas_scope(owner), "") for owner in (homes[network], scope or queue)]
+        scopes += [(scope or queue, queue), (f"{homes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
             places = "", homes[network]
             scopes += [(f"function/{place}/{module}.{task}", queue) for place in places]

@@ -16,7 +16,7 @@ from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress, missing_calls
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
-from flowctl.services.runs import found_runs, removed_failures
+from flowctl.services.runs import removed_failures
 from schedulerd.monitoring.send_learner import SendLearner
 from tests.composing_app import SOURCE
 
@@ -160,12 +160,14 @@ def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
         replays.retry(flow._control, errors(flow), named=True)
 
 
-def test_compositions_of_different_tasks_have_their_own_keys(flow, shop):
-    sized = (shop.blob.s(3) | shop.size).send(key="one")
-    priced = shop.price.map(["cup"]).send(key="one")
-    assert (sized.result(), priced.result()) == (3, [Decimal(9)])
-    assert shop.price.map(["cup"]).send(key="one").id == priced.id
-    assert {run.id for run in found_runs.find(flow._control, ("one",))} == {sized.id, priced.id}
+@pytest.mark.parametrize("first", ["tea", "pot"], ids=["ended", "open"])
+def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
+    priced = shop.price.map([first]).send(key="one")
+    flow.failures()
+    with pytest.raises(Refused, match=r"which calls tasks\.price"):
+        (shop.blob.s(3) | shop.size).send(key="one")
+    for items in ([first], ["cup", first], []):
+        assert shop.price.map(items).send(key="one").id == priced.id
 
 
 def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
