@@ -211,11 +211,13 @@ def _is_last(node: Node, index: int) -> bool:
 
 def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     tolerant = tolerant_pattern(program, path)
-    # The message of a removed step stays in its queue, and may still be given to another task.
-    if tolerant is None or failure.type == REMOVED:
+    if tolerant is None:
         return Break(path, failure)
     node = at(program, tolerant)
-    body = b"" if isinstance(node, Parallel) and node.omit else msgspec.json.encode(failure)
+    omits = isinstance(node, Parallel) and node.omit
+    if omits and failure.type == REMOVED:  # its message stays, and may be given to another task
+        return Break(path, failure)
+    body = b"" if omits else msgspec.json.encode(failure)
     return Arrive(tolerant, path[len(tolerant)], Value(body))
 
 

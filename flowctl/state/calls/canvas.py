@@ -231,10 +231,10 @@ class Canvases:
             if pointer.canvas not in running:
                 continue
             (canvas, has_failed), call = running[pointer.canvas], step.call
+            if has_failed:  # this outcome replaces an earlier one of the step
+                self._clear_failures(canvas, [pointer.path])
+                self._show_remaining_failure(canvas)
             if call.status is CallStatus.FINISHED:
-                if has_failed:
-                    self._clear_failures(canvas, [pointer.path])
-                    self._show_remaining_failure(canvas)
                 moves = complete_child(canvas.program, pointer.path, step.result or NULL)
                 changes.follow(canvas, moves, call.id)
             elif call.status in (CallStatus.FAILED, CallStatus.CANCELLED) and call.failure:

@@ -100,17 +100,20 @@ def test_a_run_that_can_continue_is_not_repeated(flow, shop, tmp_path):
     assert charges_after_return(flow, tmp_path) == ["charge 7 4.5"]
 
 
-def test_removed_steps_are_not_omitted(flow, shop):
+@pytest.mark.parametrize(("items", "prices"), [(["tea", "cup"], [4.5, 9]), (["tea", "pot"], [4.5])])
+def test_removed_steps_are_omitted_only_if_they_fail_after_their_return(flow, shop, items, prices):
     control, queue = flow._control, "shop.tasks.price"
     request(flow, "tasks.price", Desired.PAUSED)
-    handle = shop.price.map(["tea", "cup"], on_failure="omit").send()
+    handle = shop.price.map(items, on_failure="omit").send()
     unrun_calls.end_orphaned(control, queue, [queues.all_messages(control, queue)])
     flow.resume()
     flow.failures()
     assert calls.find(control, handle.id).failure.type == "removed"
     request(flow, "tasks.price", Desired.RUNNING)
     flow.resume()
-    assert handle.result() == [4.5, 9]
+    flow.failures()
+    assert calls.find(control, handle.id).status == "finished"
+    assert handle.result() == prices
 
 
 @pytest.mark.parametrize("command", ["cancel --run", "errors rm"])
