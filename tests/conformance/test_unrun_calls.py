@@ -26,7 +26,15 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, canvases, missing_calls, run_progress
+from flowctl.portable.celery.names import own_call_id
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    canvases,
+    celery_control,
+    missing_calls,
+    run_progress,
+)
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
 from flowctl.services.calls.results import RecordedCall
@@ -235,6 +243,16 @@ def test_a_handle_waits_for_a_call_whose_processor_was_renamed(control: Control)
     renaming.rename_processor(control, "n/b", "c")
     with pytest.raises(TimedOut, match="delayed until"):
         handle.result(0)
+
+
+def test_revoke_finds_a_chosen_task_id_after_the_network_was_renamed(control: Control) -> None:
+    set_up(control, network())
+    (call_id,) = control.store.traffic.entries.claim("n", [(own_call_id("n", "order-2"), False)])
+    renaming.rename_network(control, "n", "m")
+    revoked = []
+    command = {"method": "revoke", "arguments": {"task_id": "order-2"}}
+    celery_control.answer(control, "m", command, lambda id_, _: revoked.append(id_))
+    assert call_id in revoked
 
 
 def test_a_run_goes_on_while_a_former_queue_has_messages(control: Control) -> None:

@@ -81,9 +81,12 @@ def purge(control: Control, network: str, queue: str) -> int:
 
 def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
     """Return the calls that a task has or may get, except those that have ended."""
-    own, traffic = own_call_id(network, task_id), control.store.traffic
-    sends = traffic.entries.members(network, sends_id(own))
-    ids = {own, *(send.id.partition("/")[2] for send in sends)}
+    traffic = control.store.traffic
+    former = control.store.renaming.history().former([f"{network}."])
+    names = [network, *(name.removesuffix(".") for name in former)]
+    ids = {own_call_id(name, task_id) for name in names}
+    sends = [send for own in ids for send in traffic.entries.members(network, sends_id(own))]
+    ids |= {send.id.partition("/")[2] for send in sends}
     ended = {call.id for call in traffic.calls.ended_calls(list(ids))}
     return [CallId(id_) for id_ in sorted(ids - ended)]
 
