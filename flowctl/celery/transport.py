@@ -25,6 +25,7 @@ from flowctl.portable.celery.messages import CELERY
 from flowctl.portable.celery.names import call_id_of
 from flowctl.portable.celery.other_brokers import uses_flowctl
 from flowctl.portable.celery.publishing import TaskMessage
+from flowctl.portable.celery.states import RecordBackend
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
 
@@ -42,6 +43,14 @@ def _calling_application() -> Any:
             owner = frame.f_locals.get("self")
             return owner if isinstance(owner, Celery) else getattr(owner, "app", None)
     return None
+
+
+def _refuse_other_network(task: str, network: str, own: str) -> None:
+    """Refuse a part of a chord that another network would count: the chord would never be complete."""
+    if network != own:
+        remedy = f'send the chord with broker_transport_options = {{"network": "{network}"}}'
+        message = f"{task} runs in network {network}, so it cannot be part of a chord of {own}"
+        raise Refused(f"{message}; {remedy}", remedy=remedy)
 
 
 class Channel(channel.Channel):
@@ -92,6 +101,8 @@ class Channel(channel.Channel):
         """Publish a task; one of a group is confirmed when the group has been sent."""
         control, entry = CLUSTER.session.control, message.value[CELERY]
         socket, delay = CLUSTER.socket(app, message.queue, message.task), message.delay()
+        if "chord" in entry and isinstance(app.backend, RecordBackend):
+            _refuse_other_network(message.task, socket.network, CLUSTER.network(app))
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
         root, task_id, client = entry.get("root_id"), message.task_id, self.connection.client

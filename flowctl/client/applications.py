@@ -15,7 +15,13 @@ from flowctl.config.dev_instances import sender_settings
 from flowctl.errors import InvalidInput, NotFound, Refused, StateUnavailable
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.celery.names import OTHER_TASKS, name_of, receiver_of, socket_of
+from flowctl.portable.celery.names import (
+    OTHER_TASKS,
+    PARENT_APPLICATION,
+    name_of,
+    receiver_of,
+    socket_of,
+)
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 
@@ -129,7 +135,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        preferred = (os.environ.get(cluster_use.PARENT_NETWORK, ""), name_of(title))
+        preferred = (_parent_network(title), name_of(title))
         home = next((name for name in preferred if name in networks), "")
         found = _with_task(networks, task, home) or list(networks)
         if len(found) == 1:
@@ -161,6 +167,12 @@ class ApplicationCluster(ABC, Generic[App]):
         if known and known.revision == revision:
             return known._replace(until=until)
         return _Applied(until, revision, of_applications(control, self.framework))
+
+
+def _parent_network(title: str) -> str:
+    """Return the network of the task in which this code runs, unless that belongs to another application."""
+    is_other = title and os.environ.get(PARENT_APPLICATION, title) != title
+    return "" if is_other else os.environ.get(cluster_use.PARENT_NETWORK, "")
 
 
 def _with_task(networks: Applications, task: str, home: str) -> list[str]:

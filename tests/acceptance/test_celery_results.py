@@ -17,6 +17,8 @@ import pytest
 from celery import Celery, chain, chord, exceptions, group
 
 from flowctl.celery.cluster import CLUSTER
+from flowctl.client import applications
+from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from tests.cluster import TIMEOUT, Cluster, until
 
@@ -257,6 +259,13 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     chosen = right.send_task(f"{MODULE}.add", (1, 2), task_id="daily")
     assert chosen.get(TIMEOUT) == 3
     assert left.AsyncResult("daily").state == "PENDING"
+    part = left.signature(f"{MODULE}.add", (1, 2))
+    with pytest.MonkeyPatch.context() as patch:  # as if only the other application had the task
+        patch.setattr(
+            applications, "_with_task", lambda _all, task, _home: ["right"] if task else []
+        )
+        with pytest.raises(Refused, match="cannot be part of a chord of left"):
+            chord([part, part], left.signature(f"{MODULE}.total"), app=left).delay()
 
 
 def test_another_backend_is_kept(apply: Callable[..., None], tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from flowctl.portable.celery import beat
 from flowctl.portable.celery.entries import FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
-from flowctl.portable.celery.names import OTHER_TASKS
+from flowctl.portable.celery.names import OTHER_TASKS, PARENT_APPLICATION
 
 from .. import greenlets
 from ..origins import may_act_for_running_call
@@ -33,6 +33,8 @@ from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
 
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
+_LONG_AGO = "1970-01-01T00:00:00+00:00"
+"""For workers of 0.5.0, which do not say when their processor was added."""
 
 
 class Application:
@@ -49,7 +51,7 @@ class Application:
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
-        self._created_at = datetime.fromisoformat(setup["created_at"])
+        self._created_at = datetime.fromisoformat(setup.get("created_at", _LONG_AGO))
         self.app = load(setup["celery"], self._prepare)
         self._lifetime = Lifetime(self.app.conf)
         self._worker = Worker(self.app, place["processor"], self._calls)
@@ -63,6 +65,8 @@ class Application:
         self._worker.announce()
 
     def _prepare(self, app: Any) -> None:
+        if self.may_exit:
+            os.environ[PARENT_APPLICATION] = app.main or ""
         transport.install(app, self.running)
         self.has_backend = results.install(app, self._stored)
         records = beat.Records(ExecutorBackend(app, self._stored), self._created_at)

@@ -6,6 +6,7 @@ import pytest
 
 from flowctl.celery.cluster import Cluster
 from flowctl.config.cluster_use import PARENT_NETWORK
+from flowctl.portable.celery.names import PARENT_APPLICATION
 
 TASKS = {"shop": ["mail"], "staging": ["mail", "refund"], "reports": ["render"]}
 
@@ -24,6 +25,12 @@ def network_for(monkeypatch, task, parent=""):
 @pytest.mark.parametrize(("parent", "chosen"), [("", "shop"), ("staging", "staging")])
 def test_a_program_of_a_task_stays_in_its_network(monkeypatch, parent, chosen):
     assert network_for(monkeypatch, "mail", parent) == chosen
+
+
+@pytest.mark.parametrize(("application", "chosen"), [("shop", "staging"), ("reports", "shop")])
+def test_a_task_keeps_only_its_own_application_in_its_network(monkeypatch, application, chosen):
+    monkeypatch.setenv(PARENT_APPLICATION, application)
+    assert network_for(monkeypatch, "mail", "staging") == chosen
 
 
 def test_only_the_task_of_another_application_leaves_the_own_network(monkeypatch):
