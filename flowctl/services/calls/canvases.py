@@ -174,7 +174,7 @@ def start(control: Control, begun: Begun) -> Committed:
     if len(ended) == len(begun.items) > 0 and all(_is_cancelled(control, call) for call in ended):
         raise cancelled_key(ended[0].id)
     if begun.is_keyed and begun.items:
-        canvas_keys.refuse_other_work(control, begun.ids()[0], begun.sockets)
+        canvas_keys.check(control, begun.ids()[0], begun.sockets)
     if begun.tags:  # the commit waits for the disk
         control.store.tags.add_ahead(begun.tags, control.clock.now())
     committed = control.store.traffic.recorder.commit(begun.items)

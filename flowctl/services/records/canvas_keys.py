@@ -1,4 +1,4 @@
-"""Refuses a composition or canvas whose key belongs to other work: those of a network share their keys.
+"""Reports a composition or canvas whose key belongs to other work: those of a network share their keys.
 
 A scope of its own cannot be derived from a tree, because the tree may depend on the data of the send.
 """
@@ -13,34 +13,35 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Step, nodes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
+from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
 from flowctl.text.formatting import first_of
 
 
-def refuse_other_work(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> None:
-    """Refuse a send with the ID of an earlier one if each has a step that the other lacks.
+def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> None:
+    """Compare a send with an earlier one that has its ID; warn if only one of them has further steps.
 
-    A repeated send may have fewer steps, because a list has shrunk, or more, because records are missing.
+    Such a send may be a repeat: its list may have shrunk, or records of the earlier one may be missing.
 
     Raises:
-        Refused: the earlier send is other work.
+        Refused: each has a step that the other lacks.
     """
-    earlier = set[str]()
+    own = earlier = {socket.queue for socket in sockets}
     with suppress(StateDenied):  # an account that may only call
-        earlier = _queues_of_steps(control, call_id)
-    own = {socket.queue for socket in sockets}
+        if control.store.traffic.calls.find([call_id]):
+            earlier = _queues_of_steps(control, call_id)
+    if earlier == own:
+        return
+    tasks = first_of(sorted(name.partition(".")[2] for name in earlier)) if earlier else "no task"
+    message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
+    remedy = "all compositions and canvases of a network share their keys; name the work in the key"
     if earlier - own and own - earlier:
-        tasks = first_of(sorted(name.partition(".")[2] for name in earlier - own))
-        raise Refused(
-            f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}",
-            remedy="all compositions and canvases of a network share their keys; name the work in the key",
-        )
+        raise Refused(message, remedy=remedy)
+    warn_sender(f"{message}; {remedy}")
 
 
 def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:
     """Return the present queues of the steps of a canvas: from its tree while it is open, then from its records."""
-    if not control.store.traffic.calls.find([call_id]):
-        return set()
     history = control.store.renaming.history()
     for canvas in control.store.traffic.canvases.find([call_id]):
         names = {node.socket for _, node in nodes(canvas.program) if isinstance(node, Step)}

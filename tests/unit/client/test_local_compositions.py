@@ -166,8 +166,10 @@ def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
     flow.failures()
     with pytest.raises(Refused, match=r"which calls tasks\.price"):
         (shop.blob.s(3) | shop.size).send(key="one")
-    for items in ([first], ["cup", first], []):
-        assert shop.price.map(items).send(key="one").id == priced.id
+    assert shop.price.map(["cup", first]).send(key="one").id == priced.id
+    for other in (shop.price.map([]), shop.price.s(first) | shop.count_down.s(0)):
+        with pytest.warns(UserWarning, match="nothing was sent"):
+            assert other.send(key="one").id == priced.id
 
 
 def test_the_key_of_a_composition_is_free_once_its_failed_step_is_removed(flow, shop, tmp_path):
