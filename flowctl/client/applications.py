@@ -135,8 +135,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        preferred = (_parent_network(title), name_of(title))
-        home = next((name for name in preferred if name in networks), "")
+        home = next((name for name in _homes(title) if name in networks), "")
         found = _with_task(networks, task, home) or list(networks)
         if len(found) == 1:
             return found[0]
@@ -169,10 +168,14 @@ class ApplicationCluster(ABC, Generic[App]):
         return _Applied(until, revision, of_applications(control, self.framework))
 
 
-def _parent_network(title: str) -> str:
-    """Return the network of the task in which this code runs, unless that belongs to another application."""
-    is_other = title and os.environ.get(PARENT_APPLICATION, title) != title
-    return "" if is_other else os.environ.get(cluster_use.PARENT_NETWORK, "")
+def _homes(title: str) -> list[str]:
+    """Return the networks that an application with this name prefers, the best first."""
+    parent = os.environ.get(cluster_use.PARENT_NETWORK, "")
+    running = os.environ.get(PARENT_APPLICATION, title)
+    if not title or running == title:
+        return [parent, name_of(title)]
+    # A task of a copy, such as staging, must not reach the original of another application.
+    return [name_of(title)] if parent == name_of(running) else []
 
 
 def _with_task(networks: Applications, task: str, home: str) -> list[str]:
