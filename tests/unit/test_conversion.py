@@ -456,3 +456,25 @@ def test_a_function_without_parameters_takes_no_value() -> None:
     assert arguments_of(None, []) == arguments_of({}, []) == {}
     with pytest.raises(Mismatch, match="expected no input values, got 1"):
         arguments_of(1, [])
+
+
+class Entity(pydantic.BaseModel):
+    id: int
+    data: dict[str, Any] = {}
+
+    def __eq__(self, other):
+        return self.id == other.id
+
+    def __hash__(self):
+        return self.id
+
+
+class Entities(pydantic.BaseModel):
+    items: list[Entity]
+
+
+def test_a_model_that_compares_only_its_id_must_arrive_whole():
+    dump = converter(Entities).dump
+    assert dump(Entities(items=[Entity(id=1, data={"a": 1})]))["items"][0]["data"] == {"a": 1}
+    with pytest.raises(Mismatch, match="would arrive"):
+        dump(Entities(items=[Entity(id=1, data={"price": Decimal("1.5")})]))

@@ -54,7 +54,7 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
 
     A tuple equals a list with its items. Fields that a model excludes are not compared.
     """
-    if is_equal(sent, arrived):
+    if sent is arrived or (is_equal(sent, arrived) and not _may_ignore_fields(sent)):
         return
     own = _parts(sent)
     theirs = _parts(arrived)
@@ -71,6 +71,35 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
         for found in differences(part, theirs[step], path + step, fields.get(name, field)):
             is_default = name in fields and name not in fields_set(sent)
             yield found._replace(is_default=True) if is_default else found
+
+
+def _may_ignore_fields(value: Any) -> bool:
+    """Return whether a value contains an object whose `==` need not compare all its fields."""
+    if isinstance(value, (dict, *SEQUENCES)):
+        items = value.values() if isinstance(value, dict) else value
+    elif _has_own_equality(type(value)):
+        return True
+    else:
+        items = (_parts(value) or {}).values()
+    has_parts = any(map(_has_parts, set(map(type, items))))
+    return has_parts and any(map(_may_ignore_fields, items))
+
+
+@_cached
+def _has_parts(cls: type) -> bool:
+    return issubclass(cls, (dict, *SEQUENCES)) or bool(field_names(cls))
+
+
+@_cached
+def _has_own_equality(cls: type) -> bool:
+    """Return whether a class with fields is compared by other code than its library's, or by only some fields."""
+    if not field_names(cls):
+        return False
+    if not all(field.compare for field in getattr(cls, "__dataclass_fields__", {}).values()):
+        return True
+    method = cls.__eq__
+    is_written = hasattr(method, "__code__") and method.__code__.co_filename != "<string>"
+    return is_written and not method.__module__.startswith("pydantic")
 
 
 def leaves(value: Any) -> Iterator[tuple[str, Any]]:
