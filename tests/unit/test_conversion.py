@@ -470,11 +470,17 @@ class Entity(pydantic.BaseModel):
 
 
 class Entities(pydantic.BaseModel):
-    items: list[Entity]
+    items: list[Entity] = []
+    members: set[Entity] = set()
+    by_time: dict[datetime, Entity] = {}
 
 
 def test_a_model_that_compares_only_its_id_must_arrive_whole():
     dump = converter(Entities).dump
-    assert dump(Entities(items=[Entity(id=1, data={"a": 1})]))["items"][0]["data"] == {"a": 1}
-    with pytest.raises(Mismatch, match="would arrive"):
-        dump(Entities(items=[Entity(id=1, data={"price": Decimal("1.5")})]))
+    whole = Entity(id=1, data={"a": 1})
+    written = dump(Entities(items=[whole], by_time={NOON: whole}))
+    assert written["items"] == [*written["by_time"].values()] == [{"id": 1, "data": {"a": 1}}]
+    changed = Entity(id=1, data={"price": Decimal("1.5")})
+    for value in (Entities(items=[changed]), Entities(members={changed})):
+        with pytest.raises(Mismatch, match="would arrive"):
+            dump(value)

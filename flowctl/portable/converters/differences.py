@@ -9,6 +9,8 @@ from functools import lru_cache
 from typing import Any, Callable, NamedTuple, TypeVar
 
 SEQUENCES = (list, tuple, collections.deque)
+_SETS = (set, frozenset)
+_COLLECTIONS = (dict, *_SETS, *SEQUENCES)
 _T = TypeVar("_T")
 
 
@@ -56,6 +58,7 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     """
     if sent is arrived or (is_equal(sent, arrived) and not _may_ignore_fields(sent)):
         return
+    sent, arrived = _paired(sent, arrived)
     own = _parts(sent)
     theirs = _parts(arrived)
     are_sequences = isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES)
@@ -73,9 +76,19 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
             yield found._replace(is_default=True) if is_default else found
 
 
+def _paired(sent: Any, arrived: Any) -> tuple[Any, Any]:
+    """Return dictionaries with equal keys, or equal sets, in a form in which their parts have the same paths."""
+    if isinstance(sent, dict) and isinstance(arrived, dict) and sent.keys() == arrived.keys():
+        return sent, {key: arrived[key] for key in sent}
+    if isinstance(sent, _SETS) and isinstance(arrived, _SETS) and sent == arrived:
+        members = {item: item for item in arrived}
+        return list(sent), [members[item] for item in sent]
+    return sent, arrived
+
+
 def _may_ignore_fields(value: Any) -> bool:
     """Return whether a value contains an object whose `==` need not compare all its fields."""
-    if isinstance(value, (dict, *SEQUENCES)):
+    if isinstance(value, _COLLECTIONS):
         items = value.values() if isinstance(value, dict) else value
     elif _has_own_equality(type(value)):
         return True
@@ -87,7 +100,7 @@ def _may_ignore_fields(value: Any) -> bool:
 
 @_cached
 def _has_parts(cls: type) -> bool:
-    return issubclass(cls, (dict, *SEQUENCES)) or bool(field_names(cls))
+    return issubclass(cls, _COLLECTIONS) or bool(field_names(cls))
 
 
 @_cached
