@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, known_contexts, load, redact
 from flowctl.errors import FlowError
@@ -45,14 +44,11 @@ def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
 
 
 def for_processor(
-    spec: ProcessorSpec, network: str, offered: Mapping[str, str], declared: Collection[str]
+    spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
-    """Return those that a processor of a network gets; no cluster if its `declared` variables select one."""
-    variables = {PARENT_NETWORK: network} if spec.source.application else {}
+    """Return those that a processor gets; none if its `declared` variables select a cluster."""
     is_isolated = spec.container.image or spec.run_as
-    if not is_isolated and _SELECTING.isdisjoint(declared):
-        variables |= offered
-    return variables
+    return dict(offered) if not is_isolated and _SELECTING.isdisjoint(declared) else {}
 
 
 def _context_names(settings: Settings) -> list[str]:

@@ -368,9 +368,7 @@ def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
     files = {FILES_VARIABLE: identity.files} if identity.files else {}
     declared = executor_variables(assignment, identity.secret_keys).values
     spec = assignment.processor.spec
-    cluster = cluster_variables.for_processor(
-        spec, identity.network, identity.cluster_variables, declared
-    )
+    cluster = cluster_variables.for_processor(spec, identity.cluster_variables, declared)
     return ProcessorContext(
         sources=identity.paths,
         packages=packages_of(identity.python, [own_interpreter().path, sys.executable]),

@@ -62,7 +62,9 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
 
 
 def _set_variables(setup: dict[str, Any]) -> None:
-    """Set the variables by which tasks and their programs find the code, its packages and the lasting folder."""
+    """Set the variables by which tasks and their programs find the code, its packages, their network and its folder."""
+    if place := setup.get("place"):
+        os.environ["FLOWCTL_PARENT_NETWORK"] = place["network"]
     paths = os.pathsep.join(setup.get("paths") or [])
     if setup.get("packages"):  # in a container
         prepend("PATH", f"{setup['packages']}/bin")

@@ -40,6 +40,7 @@ def book() -> int:
 """
 APPEND = """
 import os, books.tasks
+assert os.environ["FLOWCTL_PARENT_NETWORK"] == "books"
 with open(os.environ["FLOWCTL_FILES"] + "/entries", "a") as file:
     file.write("x")
 """

@@ -21,6 +21,15 @@ _OF_SESSION = re.compile(
     r"|(?:PYTHON|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
+_AMBIGUOUS = re.compile(
+    r"(?:SSH|GPG|GIT|COVERAGE|PYTHON|TERM|TERMINAL|TERMINATOR)_.*|(?:LESS|MOTD|GNOME).*"
+)
+"""Names of a session that applications also choose for their own settings, such as `SSH_HOST`."""
+_OF_LOGIN = re.compile(
+    r"SSH_(?:AUTH_SOCK|AGENT_PID|CLIENT|CONNECTION|TTY)|GPG_(?:TTY|AGENT_INFO)|GIT_(?:DIR|WORK_TREE)"
+    r"|TERM_(?:PROGRAM.*|SESSION_ID)|COVERAGE_PROCESS_START"
+)
+"""Ambiguous names whose values end with the session."""
 _OF_TERMINALS = re.compile(
     r"(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
     r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
@@ -49,6 +58,17 @@ def own(environ: Mapping[str, str]) -> list[str]:
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
     return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
+
+
+def claimed(environ: Mapping[str, str], mentioned: Collection[str]) -> list[str]:
+    """Return the variables that look like those of a session, but that the files of an application name.
+
+    >>> shell = {"SSH_HOST": "a", "SSH_AUTH_SOCK": "/s", "GIT_PAGER": "cat", "PATH": "/bin"}
+    >>> claimed(shell, {"SSH_HOST", "SSH_AUTH_SOCK", "PATH"})
+    ['SSH_HOST']
+    """
+    names = (name for name in used(environ, mentioned) if _AMBIGUOUS.fullmatch(name))
+    return sorted(name for name in names if not _OF_LOGIN.fullmatch(name))
 
 
 def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:

@@ -39,10 +39,9 @@ def test_an_application_gets_them_unless_it_has_its_own() -> None:
     offered = {"FLOWCTL_DATA": "/data"}
     source = Source(kind=SourceKind.PATH, path="/shop", celery="shop")
     spec = ProcessorSpec(name="p", source=source)
-    network = {"FLOWCTL_PARENT_NETWORK": "shop"}
-    assert for_processor(spec, "shop", offered, ["FLOWCTL_FILES"]) == offered | network
-    assert for_processor(spec, "shop", offered, ["FLOWCTL_HOME"]) == network
-    assert for_processor(replace(spec, run_as="nobody"), "shop", offered, []) == network
+    assert for_processor(spec, offered, ["FLOWCTL_FILES"]) == offered
+    assert for_processor(spec, offered, ["FLOWCTL_HOME"]) == {}
+    assert for_processor(replace(spec, run_as="nobody"), offered, []) == {}
 
 
 def test_an_upload_gets_them_only_in_a_private_instance(tmp_path: Path) -> None:
