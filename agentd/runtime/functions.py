@@ -295,7 +295,7 @@ class Python:
             task = Task(getattr(owner, word, None) or (lambda: None))
         return {
             "name": name,
-            "module": module.__name__ if ":" in name else self._name,
+            "module": task.module or (module.__name__ if ":" in name else self._name),
             "arguments": task.arguments,
             **({"result": task.result_schema} if task.result_schema else {}),
             **({"is_batch": True} if name in self._batches else {}),

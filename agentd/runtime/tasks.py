@@ -27,6 +27,8 @@ class Task:
 
     result_schema = ""
     """The JSON Schema of the result, if the task is typed."""
+    module = ""
+    """What is recorded as its module, if not that of its processor."""
     keeps_marks = False
     """Whether its input keeps the marks of unset fields, which only converters read."""
     declared: Any = None

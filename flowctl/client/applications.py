@@ -16,8 +16,8 @@ from flowctl.errors import InvalidInput, NotFound, Refused, StateUnavailable
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import (
+    APPLICATION_PREFIX,
     OTHER_TASKS,
-    PARENT_APPLICATION,
     name_of,
     receiver_of,
     socket_of,
@@ -127,7 +127,11 @@ class ApplicationCluster(ABC, Generic[App]):
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
         named, title = self.names(app)
-        named = named or self.session.settings.network
+        parent = os.environ.get(cluster_use.PARENT_NETWORK, "")
+        is_at_home = parent in networks and _may_run(networks[parent], title)
+        # A network in a file of settings is meant for commands; the tasks of all networks read it.
+        if not named and (os.environ.get("FLOWCTL_NETWORK") or not is_at_home):
+            named = self.session.settings.network
         if named in networks:
             return named
         if named or not networks:
@@ -135,7 +139,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        home = next((name for name in _homes(title) if name in networks), "")
+        home = parent if is_at_home else _home(networks, title, parent)
         found = _with_task(networks, task, home) or list(networks)
         if len(found) == 1:
             return found[0]
@@ -168,14 +172,28 @@ class ApplicationCluster(ABC, Generic[App]):
         return _Applied(until, revision, of_applications(control, self.framework))
 
 
-def _homes(title: str) -> list[str]:
-    """Return the networks that an application with this name prefers, the best first."""
-    parent = os.environ.get(cluster_use.PARENT_NETWORK, "")
-    running = os.environ.get(PARENT_APPLICATION, title)
-    if not title or running == title:
-        return [parent, name_of(title)]
+def _application_of(sockets: dict[str, Socket]) -> str | None:
+    """Return the name of the application that the workers of a network have reported; None until one has."""
+    modules = (socket.task.module for socket in sockets.values() if socket.task)
+    names = (module for module in modules if module.startswith(APPLICATION_PREFIX))
+    return next((name.removeprefix(APPLICATION_PREFIX) for name in names), None)
+
+
+def _may_run(sockets: dict[str, Socket], title: str) -> bool:
+    return not title or _application_of(sockets) in (None, title)
+
+
+def _home(networks: Applications, title: str, parent: str) -> str:
+    """Return the network that a sender prefers outside of its own tasks; empty if it has none."""
+    own = name_of(title)
+    if parent not in networks:
+        return own if own in networks else ""
+    if own not in networks:
+        is_applied = title in map(_application_of, networks.values())
+        return "" if is_applied else parent
     # A task of a copy, such as staging, must not reach the original of another application.
-    return [name_of(title)] if parent == name_of(running) else []
+    is_copy = parent != name_of(_application_of(networks[parent]) or "")
+    return "" if is_copy else own
 
 
 def _with_task(networks: Applications, task: str, home: str) -> list[str]:

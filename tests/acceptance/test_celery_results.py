@@ -255,6 +255,13 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
         result = app.send_task(f"{MODULE}.add", (1, 2))
         assert result.get(TIMEOUT) == 3
         assert calls.get(result.id.replace("-", "")).network == app.main
+    flows = CLUSTER.session.control.store.flows
+    until(
+        lambda: (
+            applications._application_of({s.name: s for s in flows.sockets("left")}) == "canvases"
+        ),
+        "the worker reports the name of its application",
+    )
     assert left.AsyncResult(result.id).get(TIMEOUT) == 3
     chosen = right.send_task(f"{MODULE}.add", (1, 2), task_id="daily")
     assert chosen.get(TIMEOUT) == 3

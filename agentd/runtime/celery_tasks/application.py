@@ -17,7 +17,7 @@ from flowctl.portable.celery import beat
 from flowctl.portable.celery.entries import FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
-from flowctl.portable.celery.names import OTHER_TASKS, PARENT_APPLICATION
+from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS
 
 from .. import greenlets
 from ..origins import may_act_for_running_call
@@ -65,8 +65,6 @@ class Application:
         self._worker.announce()
 
     def _prepare(self, app: Any) -> None:
-        if self.may_exit:
-            os.environ[PARENT_APPLICATION] = app.main or ""
         transport.install(app, self.running)
         self.has_backend = results.install(app, self._stored)
         records = beat.Records(ExecutorBackend(app, self._stored), self._created_at)
@@ -159,6 +157,8 @@ class CeleryTask(Task):
         self._application, self.offers, self.is_async = application, (), False
         parameters = parameters_of(self.function)
         self.arguments = [describe(position, item) for position, item in enumerate(parameters)]
+        if task is None:  # by this, senders know which application a network runs
+            self.module = APPLICATION_PREFIX + (application.app.main or "")
         self._names = [item.name for item in parameters if item.kind is not item.VAR_KEYWORD]
 
     def start(self, call: dict[str, Any], body: bytes, _limit: int) -> Outcome:

@@ -11,8 +11,8 @@ from flowctl.portable.tasks.derived_ids import derived_id, is_id
 
 OTHER_TASKS = "other-tasks"
 """In each processor, the socket for tasks that have no socket there; also the `task` of this socket."""
-PARENT_APPLICATION = "FLOWCTL_PARENT_APPLICATION"
-"""In an executor and its programs: the name of its application; others do not belong to its network."""
+APPLICATION_PREFIX = "celery:"
+"""Precedes the name of the application in the recorded `module` of the task `OTHER_TASKS`."""
 BEAT_PROCESSOR = "celery-beat"
 """Runs the scheduler of an application. As `celery beat`, it must be one process."""
 _LONGEST = 63

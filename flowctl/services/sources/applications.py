@@ -83,11 +83,7 @@ class Discovery:
         copy = CopyDifferences(root, report, uploaded)
         is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
-        mentioned = shell_variables.mentioned(str(root), uploaded)
-        looked_up = {*report.variables, *mentioned}
-        shell += [
-            name for name in shell_variables.claimed(os.environ, mentioned) if name not in given
-        ]
+        looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
             self.unset |= looked_up - environ.keys()
         if is_in_place and hosts and hosts.is_like_shell:
@@ -97,18 +93,12 @@ class Discovery:
             passed = self._passed(spec, shell, looked_up)
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
-        return self._described(
-            source, report.description, keys, "" if is_in_place else copy.fatal()
-        )
-
-    def _described(
-        self, source: Source, found: Description, keys: dict[str, Any], local_reason: str
-    ) -> Application:
-        self.warnings += map(printable, found.warnings)
-        processors = _processors(found, min(self._cores, MOST_BY_CORES))
-        applied = partial(self._applied_processors, source, found)
-        warn = self.warnings.append
-        return Application(processors, keys, warn, local_reason, found.entries, applied)
+        self.warnings += map(printable, report.description.warnings)
+        processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
+        local_reason = "" if is_in_place else copy.fatal()
+        entries = report.description.entries
+        applied = partial(self._applied_processors, source, report.description)
+        return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
 
     def _network(self, source: Source, found: Description) -> NetworkChoice:
         """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""

@@ -16,22 +16,16 @@ _OF_SESSION = re.compile(
     r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL|(?:OLD)?PWD|SHLVL|HOSTNAME"
     r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY"
     r"|COLOR(?:TERM|FGBG)|(?:NO|FORCE|LS|GREP|GCC)_COLORS?|CLICOLOR\w*"
-    r"|COLUMNS|LINES|CI|(?:MAN|INFO)PATH|TERM(?:INAL|INATOR)?(?:_.*|INFO.*|CAP)?"
-    r"|(?:LC|XDG|SSH|DBUS|GPG|GIT|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|COVERAGE|FLOWCTL|SUDO)_.*"
-    r"|(?:PYTHON|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
+    r"|COLUMNS|LINES|CI|(?:MAN|INFO)PATH|TERM(?:INAL|INFO.*|CAP|_PROGRAM.*|_SESSION_ID)?|LESS(?:OPEN|CLOSE)?"
+    r"|(?:LC|XDG|DBUS|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|FLOWCTL|SUDO)_.*"
+    r"|SSH_(?:AUTH_SOCK|AGENT_PID|ASKPASS.*|CLIENT|CONNECTION|TTY)|GPG_(?:TTY|AGENT_INFO)"
+    r"|GIT_(?:DIR|WORK_TREE|INDEX_FILE|ASKPASS|EDITOR|CONFIG.*)|COVERAGE_PROCESS_START"
+    r"|(?:PYTHON(?!_)|TMUX|VIRTUAL_ENV|VSCODE).*"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
-_AMBIGUOUS = re.compile(
-    r"(?:SSH|GPG|GIT|COVERAGE|PYTHON|TERM|TERMINAL|TERMINATOR)_.*|(?:LESS|MOTD|GNOME).*"
-)
-"""Names of a session that applications also choose for their own settings, such as `SSH_HOST`."""
-_OF_LOGIN = re.compile(
-    r"SSH_(?:AUTH_SOCK|AGENT_PID|CLIENT|CONNECTION|TTY)|GPG_(?:TTY|AGENT_INFO)|GIT_(?:DIR|WORK_TREE)"
-    r"|TERM_(?:PROGRAM.*|SESSION_ID)|COVERAGE_PROCESS_START"
-)
-"""Ambiguous names whose values end with the session."""
 _OF_TERMINALS = re.compile(
     r"(?:KITTY|KONSOLE|ITERM|ALACRITTY|WEZTERM|VTE|WT|WSL|DESKTOP|SYSTEMD|DIRENV|STARSHIP|ATUIN)_.*"
+    r"|(?:TERM|TERMINAL|TERMINATOR|LESS|MOTD|GNOME)_.*"
     r"|WINDOW(?:ID|PATH)?|STY|XAUTHORITY|SESSION_MANAGER|INVOCATION_ID|JOURNAL_STREAM|PROMPT_COMMAND"
 )
 """Variables that usually differ between two terminals, but whose names an application may use, too."""
@@ -55,20 +49,11 @@ def own(environ: Mapping[str, str]) -> list[str]:
     ['SQL_HOST']
     >>> own({"TERM": "xterm", "TERMS_URL": "/terms", "LS_COLORS": "", "BRAND_COLOR": "red"})
     ['BRAND_COLOR', 'TERMS_URL']
+    >>> own({"SSH_HOST": "a", "GIT_BRANCH": "b", "GIT_DIR": "/c", "LESSON_BUCKET": "d", "LESS": "-R"})
+    ['GIT_BRANCH', 'LESSON_BUCKET', 'SSH_HOST']
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
     return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
-
-
-def claimed(environ: Mapping[str, str], mentioned: Collection[str]) -> list[str]:
-    """Return the variables that look like those of a session, but that the files of an application name.
-
-    >>> shell = {"SSH_HOST": "a", "SSH_AUTH_SOCK": "/s", "GIT_PAGER": "cat", "PATH": "/bin"}
-    >>> claimed(shell, {"SSH_HOST", "SSH_AUTH_SOCK", "PATH"})
-    ['SSH_HOST']
-    """
-    names = (name for name in used(environ, mentioned) if _AMBIGUOUS.fullmatch(name))
-    return sorted(name for name in names if not _OF_LOGIN.fullmatch(name))
 
 
 def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:

@@ -7,44 +7,59 @@ import pytest
 from flowctl.celery.cluster import Cluster
 from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
-from flowctl.portable.celery.names import PARENT_APPLICATION
 
-TASKS = {"shop": ["mail"], "staging": ["mail", "refund"], "reports": ["render"]}
+NETWORKS = {
+    "shop": ("shop", ["mail", "erase"]),
+    "staging": ("shop", ["mail", "erase", "refund"]),
+    "reports": ("reports", ["render", "erase"]),
+    "trial": ("reports", ["render", "erase"]),
+}
 
 
-def network_for(monkeypatch, task, parent=""):
-    monkeypatch.setattr(Cluster, "session", SimpleNamespace(settings=SimpleNamespace(network="")))
+def network_for(monkeypatch, task, parent="", *, sender="shop", selected=""):
+    settings = SimpleNamespace(network=selected)
+    monkeypatch.setattr(Cluster, "session", SimpleNamespace(settings=settings))
     monkeypatch.setenv(PARENT_NETWORK, parent)
-    app = SimpleNamespace(main="shop", conf=SimpleNamespace(broker_transport_options={}))
-    networks = {
-        network: {name: SimpleNamespace(spec=SimpleNamespace(task=name)) for name in names}
-        for network, names in TASKS.items()
-    }
+    app = SimpleNamespace(main=sender, conf=SimpleNamespace(broker_transport_options={}))
+    networks = {network: sockets(*applied) for network, applied in NETWORKS.items()}
     return Cluster()._choose(networks, app, task)
 
 
-@pytest.mark.parametrize(("parent", "chosen"), [("", "shop"), ("staging", "staging")])
+def sockets(application, tasks):
+    found = {name: SimpleNamespace(spec=SimpleNamespace(task=name), task=None) for name in tasks}
+    reported = SimpleNamespace(module=f"celery:{application}")
+    others = SimpleNamespace(spec=SimpleNamespace(task="other-tasks"), task=reported)
+    return found | {"other-tasks": others}
+
+
+@pytest.mark.parametrize(
+    ("parent", "chosen"), [("", "shop"), ("staging", "staging"), ("functions", "shop")]
+)
 def test_a_program_of_a_task_stays_in_its_network(monkeypatch, parent, chosen):
     assert network_for(monkeypatch, "mail", parent) == chosen
 
 
-@pytest.mark.parametrize(
-    ("application", "parent", "chosen"),
-    [("shop", "staging", "staging"), ("reports", "reports", "shop")],
-)
-def test_a_task_keeps_only_its_own_application_in_its_network(
-    monkeypatch, application, parent, chosen
-):
-    monkeypatch.setenv(PARENT_APPLICATION, application)
-    assert network_for(monkeypatch, "mail", parent) == chosen
+def test_only_the_variable_selects_another_network_for_a_task(monkeypatch):
+    assert network_for(monkeypatch, "mail", "staging", selected="shop") == "staging"
+    assert network_for(monkeypatch, "mail", selected="staging") == "staging"
+    monkeypatch.setenv("FLOWCTL_NETWORK", "shop")
+    assert network_for(monkeypatch, "mail", "staging", selected="shop") == "shop"
+
+
+def test_a_task_sends_through_another_application_to_its_network(monkeypatch):
+    assert network_for(monkeypatch, "erase", "reports") == "shop"
+
+
+def test_a_mere_client_in_a_task_stays_in_its_network(monkeypatch):
+    assert network_for(monkeypatch, "mail", "staging", sender="client") == "staging"
 
 
 def test_a_task_of_a_copy_must_name_the_network_of_another_application(monkeypatch):
-    monkeypatch.setenv(PARENT_APPLICATION, "reports")
     with pytest.raises(InvalidInput, match="several networks"):
-        network_for(monkeypatch, "mail", "staging-reports")
+        network_for(monkeypatch, "mail", "trial")
 
 
 def test_only_the_task_of_another_application_leaves_the_own_network(monkeypatch):
+    monkeypatch.delitem(NETWORKS, "trial")
     assert network_for(monkeypatch, "refund") == "shop"
     assert network_for(monkeypatch, "render") == "reports"
