@@ -182,7 +182,9 @@ class Emitter:
     def _yield(self, value: Any) -> None:
         self._empty_plugs()
         if type(value) not in PLAIN and is_route(value):
-            for name in _plugs_of(value):
+            plugs = _plugs_of(value)
+            # The result of a step is the list of its values, whichever plugs they name.
+            for name in plugs[:1] if self._call.get("is_step") else plugs:
                 self._send(value.result, name)
         else:
             self._send(value, None)

@@ -129,6 +129,8 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         head["batch"] = [(call_head(member), len(member.input.body)) for member in call.members]
     if call.stream:
         head["credits"] = CREDITS if call.stream.announce else 0
+    if message.canvas:
+        head["is_step"] = True
     if message.traceparent:
         head["traceparent"] = message.traceparent
     return {**head, "parts": call.parts} if call.parts else head
