@@ -25,7 +25,7 @@ from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.threads import in_thread
-from flowctl.client.values import payload
+from flowctl.client.values import as_given, payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
@@ -200,7 +200,7 @@ class Pattern(PatternPart):
             InvalidInput: a value cannot be converted to JSON. None was sent.
         """
         session = self._session()
-        payloads = [payload(value) for value in values]
+        payloads = [payload(value) for value in as_given(values)]
         network = session.settings.network
         pending_calls = session.requester.send_canvases(
             self.node, payloads, self._options(key), network=network

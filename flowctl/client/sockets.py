@@ -15,7 +15,7 @@ from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
 from flowctl.client.threads import in_thread
-from flowctl.client.values import payload
+from flowctl.client.values import as_given, payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -259,7 +259,7 @@ class Socket(PatternPart):
         Raises:
             InvalidInput: JSON cannot carry one of them; none was sent.
         """
-        payloads = [payload(value) for value in values]
+        payloads = [payload(value) for value in as_given(values)]
         if not payloads:
             return []
         record = self._find()

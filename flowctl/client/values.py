@@ -8,6 +8,7 @@ of a value. Values that JSON would change are refused.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed
@@ -73,6 +74,22 @@ def payload_of(request: Request) -> Payload:
         return arguments(request.arguments)
     ((name, value),) = request.arguments.items()
     return payload(value, name)
+
+
+def as_given(values: Iterable[object]) -> Iterator[object]:
+    """Yield a snapshot of each value, for a send of many; their source may reuse one object.
+
+    Raises:
+        InvalidInput: a value is nested too deeply.
+    """
+    from flowctl.portable.formats.snapshots import snapshot  # few senders need it
+
+    for value in values:
+        try:
+            kept = snapshot(value)
+        except RecursionError as error:
+            raise json_text.too_deep() from error
+        yield kept
 
 
 def _check(value: object) -> tuple[bytes, bool]:

@@ -165,6 +165,9 @@ def test_failure_includes_its_traceback(shop: Flow) -> None:
 
 
 def test_concurrent_calls_return_results_in_order(shop: Flow) -> None:
+    row = {}
+    reused = (row.update(number=number) or row for number in range(2))
+    assert list(shop.price.echo.map(reused, timeout=TIMEOUT)) == [{"number": 0}, {"number": 1}]
     results = shop.price.echo.map(range(1500), timeout=TIMEOUT)
     assert list(results) == list(range(1500))
     mixed = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from pathlib import Path, PurePath
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,7 @@ if TYPE_CHECKING:
 else:
     _LocalPath = type(Path())  # before Python 3.12, `Path` itself cannot have subclasses
 
+_SMALL = 16 << 20
 CALL_FOLDER_SUFFIX = ".flowctl-call"
 """Ends the name of a folder with the copy of a file, which is deleted when its call ends."""
 
@@ -19,6 +21,23 @@ class FileCopy(_LocalPath):
 
     Use it as a value, `shrink.send(FileCopy("photo.tiff"))`, or as the annotation of a task.
     """
+
+    fingerprint: tuple[int, ...] = ()
+    """That of the file when it became an argument, if it is sent only later."""
+
+
+def fingerprint(path: Path) -> tuple[int, ...]:
+    """Return numbers that change with the content of a file; none if it cannot be read."""
+    try:
+        found = path.stat()
+        # The time of a file is too coarse to show that a small one was written again.
+        is_small = path.is_file() and found.st_size <= _SMALL
+        checksum = zlib.crc32(path.read_bytes()) if is_small else 0
+    except OSError:
+        return ()
+    return (
+        (found.st_size, checksum) if is_small else (found.st_size, found.st_ino, found.st_mtime_ns)
+    )
 
 
 def is_file_of_call(path: PurePath) -> bool:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Callable, Literal, TypeVar, overload
 from flowctl.portable.converters.conversion import ANY, list_of
 from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
+from flowctl.portable.formats.snapshots import snapshot
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition, refuse_text
@@ -150,7 +151,7 @@ class Sender(Composable[P, R]):
         """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
         refuse_text(values, "send_many")
         sender: Any = self
-        requests = [sender._request((value,), {}) for value in values]  # noqa: SLF001
+        requests = [sender._later_request(value) for value in values]  # noqa: SLF001
         return sending.dispatcher().send_many(requests) if requests else []
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -209,7 +210,11 @@ class Sender(Composable[P, R]):
             raise TypeError(f"{self._task.name}(): a step cannot have options such as `{name}`")
         if "debounce" in self._task.recipe_keys:
             warnings.warn(f"{self._task.name}(): {NOT_DEBOUNCED}", stacklevel=3)
-        return Composition(Step(self._task, arguments, content_type), *self.outline)
+        return Composition(Step(self._task, snapshot(arguments), content_type), *self.outline)
+
+    def _later_request(self, value: Any) -> sending.Request:
+        request = self._request((value,), {})
+        return request._replace(arguments=snapshot(request.arguments))
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task

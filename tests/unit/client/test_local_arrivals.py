@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from dataclasses import InitVar, dataclass
 from datetime import timedelta
 from decimal import Decimal
@@ -15,8 +16,8 @@ import pydantic
 import pydantic.v1
 import pytest
 
-from flowctl import App, FileCopy, LocalFlow
-from flowctl.errors import InvalidArguments
+from flowctl import App, FileCopy, LocalFlow, Route
+from flowctl.errors import InvalidArguments, InvalidInput
 from flowctl.portable.converters.conversion import converter
 
 app = App("arrivals")
@@ -293,3 +294,67 @@ def test_unset_fields_of_models_in_a_set_stay_unset() -> None:
     members = {Contact(id=number) for number in range(20)} | {Contact(id=20, email=None)}
     with LocalFlow():
         assert given_fields.call(Contacts(members=members)) == [20]
+
+
+reuse = App("reuse")
+
+
+@reuse.task
+def score(weights: np.ndarray) -> float:
+    return float(weights.sum())
+
+
+@reuse.task
+def upload(report: FileCopy) -> str:
+    return report.read_text()
+
+
+@reuse.task
+def book(amount: int) -> int:
+    return amount
+
+
+@reuse.task
+def amounts(values: list[int]) -> Iterator[Route[int]]:
+    for value in values:
+        yield Route(value, plugs=[book, audit])
+
+
+@reuse.task
+def audit(amount: int) -> int:
+    return amount
+
+
+reuse.plug(amounts, book)
+reuse.plug(amounts, audit)
+
+
+def test_each_call_gets_a_reused_array_as_it_was_given():
+    def sweep():
+        weights = np.zeros(2)
+        for _ in range(3):
+            weights += 1
+            yield weights
+
+    with LocalFlow():
+        assert score.map(sweep()).call() == [2, 4, 6]
+        assert [handle.result() for handle in score.send_many(sweep())] == [2, 4, 6]
+
+
+def test_a_file_that_changes_before_it_is_sent_is_refused(tmp_path):
+    def reports(file_name):
+        for name in ("ann", "bob"):
+            (path := tmp_path / file_name.format(name)).write_text(name)
+            yield FileCopy(path)
+
+    with LocalFlow() as local:
+        for send in (lambda files: upload.map(files).send(), upload.send_many):
+            with pytest.raises(InvalidInput, match="has changed since"):
+                send(reports("report"))
+        assert local.results(upload) == []
+        assert upload.map(reports("{}")).call() == ["ann", "bob"]
+
+
+def test_a_step_lists_each_value_once_whichever_plugs_it_names():
+    with LocalFlow():
+        assert amounts.s([1, 100]).call() == [1, 100]
