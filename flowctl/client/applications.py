@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import os
+import threading
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Generic, NamedTuple, TypeVar
@@ -26,6 +27,7 @@ from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 
 _REFRESH_TIMEOUT = 2.0
+_REPORT_TIMEOUT, _REPORT_PAUSE = 30.0, 0.25
 App = TypeVar("App")
 Applications = dict[str, dict[str, Socket]]
 """The sockets of the framework's processors, by network and name."""
@@ -51,6 +53,7 @@ class ApplicationCluster(ABC, Generic[App]):
         self._lock = Lock()
         self._session: ClientSession | None = None
         self._applied: _Applied | None = None
+        self._report_due = 0.0
 
     @abstractmethod
     def names(self, app: App) -> tuple[str, str]:
@@ -93,6 +96,8 @@ class ApplicationCluster(ABC, Generic[App]):
             NotFound: the application is not applied.
             InvalidInput: several networks may be meant.
         """
+        if parent := os.environ.get(cluster_use.PARENT_NETWORK):
+            self._await_report(app, parent)
         try:
             return self._choose(self._networks(), app, task)
         except NotFound:  # it may have been applied a moment ago
@@ -125,12 +130,22 @@ class ApplicationCluster(ABC, Generic[App]):
         )
         raise NotFound("processor", name_of(queue), message=f"{message}; {remedy}", remedy=remedy)
 
+    def _await_report(self, app: App, parent: str) -> None:
+        """Wait for the workers of a task's network to name their application, if the choice depends on that."""
+        named, title = self.names(app)
+        clock = self.session.control.clock
+        while not named and _is_undecided(self._networks(), title, parent):
+            self._report_due = self._report_due or clock.monotonic() + _REPORT_TIMEOUT
+            self._applied = self._read(None)  # a report changes no revision
+            if clock.monotonic() >= self._report_due:
+                return
+            threading.Event().wait(_REPORT_PAUSE)
+
     def _choose(self, networks: Applications, app: App, task: str) -> str:
         named, title = self.names(app)
         parent = os.environ.get(cluster_use.PARENT_NETWORK, "")
-        is_at_home = parent in networks and _may_run(networks[parent], title)
         # A network in a file of settings is meant for commands; the tasks of all networks read it.
-        if not named and (os.environ.get("FLOWCTL_NETWORK") or not is_at_home):
+        if not named and (os.environ.get("FLOWCTL_NETWORK") or parent not in networks):
             named = self.session.settings.network
         if named in networks:
             return named
@@ -139,7 +154,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `flowctl apply --{self.framework} MODULE`, or check `flowctl config`"
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        home = parent if is_at_home else _home(networks, title, parent)
+        home = _home(networks, title, parent)
         found = _with_task(networks, task, home) or list(networks)
         if len(found) == 1:
             return found[0]
@@ -179,21 +194,26 @@ def _application_of(sockets: dict[str, Socket]) -> str | None:
     return next((name.removeprefix(APPLICATION_PREFIX) for name in names), None)
 
 
-def _may_run(sockets: dict[str, Socket], title: str) -> bool:
-    return not title or _application_of(sockets) in (None, title)
+def _is_undecided(networks: Applications, title: str, parent: str) -> bool:
+    """Return whether the network of a task may be a copy of the one with the sender's name, or another application."""
+    own = name_of(title) if title else parent
+    has_both = own != parent and {own, parent} <= networks.keys()
+    return has_both and _application_of(networks[parent]) is None
 
 
 def _home(networks: Applications, title: str, parent: str) -> str:
-    """Return the network that a sender prefers outside of its own tasks; empty if it has none."""
+    """Return the network that a sender prefers in a task of `parent`, or outside of tasks; empty if it has none."""
     own = name_of(title)
     if parent not in networks:
         return own if own in networks else ""
+    running = _application_of(networks[parent])
+    if not title or running == title or own == parent:
+        return parent
     if own not in networks:
-        is_applied = title in map(_application_of, networks.values())
+        is_applied = running is not None and title in map(_application_of, networks.values())
         return "" if is_applied else parent
     # A task of a copy, such as staging, must not reach the original of another application.
-    is_copy = parent != name_of(_application_of(networks[parent]) or "")
-    return "" if is_copy else own
+    return own if running is not None and parent == name_of(running) else ""
 
 
 def _with_task(networks: Applications, task: str, home: str) -> list[str]:

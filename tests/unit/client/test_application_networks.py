@@ -1,10 +1,13 @@
 """The network to which an application sends if it runs in several."""
 
+import math
 from types import SimpleNamespace
 
 import pytest
 
 from flowctl.celery.cluster import Cluster
+from flowctl.client.applications import _Applied
+from flowctl.clock import SystemClock
 from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
 
@@ -52,6 +55,22 @@ def test_a_task_sends_through_another_application_to_its_network(monkeypatch):
 
 def test_a_mere_client_in_a_task_stays_in_its_network(monkeypatch):
     assert network_for(monkeypatch, "mail", "staging", sender="client") == "staging"
+    assert (
+        network_for(monkeypatch, "mail", "staging", sender="client", selected="shop") == "staging"
+    )
+
+
+def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
+    reported = {network: sockets(*applied) for network, applied in NETWORKS.items()}
+    unreported = reported | {"reports": {"erase": reported["reports"]["erase"]}}
+    reads = [unreported, unreported, reported]
+    control = SimpleNamespace(clock=SystemClock())
+    session = SimpleNamespace(settings=SimpleNamespace(network=""), control=control)
+    monkeypatch.setattr(Cluster, "session", session)
+    monkeypatch.setattr(Cluster, "_read", lambda *_: _Applied(math.inf, 1, reads.pop(0)))
+    monkeypatch.setenv(PARENT_NETWORK, "reports")
+    app = SimpleNamespace(main="shop", conf=SimpleNamespace(broker_transport_options={}))
+    assert Cluster().network(app, "erase") == "shop"
 
 
 def test_a_task_of_a_copy_must_name_the_network_of_another_application(monkeypatch):
