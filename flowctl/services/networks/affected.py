@@ -55,7 +55,7 @@ def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
 
 
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:
-    """Yield the sockets that stay paused, and those whose pause ends while others are added."""
+    """Yield the sockets that stay paused, and those whose pause ends because they are removed."""
     if changes.new or changes.is_empty:
         return
     new_names = renames(changes, target)
@@ -69,6 +69,8 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
             yield f"{name} stays paused: flowctl resume {changes.network}/{name}"
         elif changes.of("socket", "add"):
             yield f"{name} is paused, and its pause ends with it: the added sockets will run their calls"
+        else:
+            yield f"{name} is paused, and its pause ends with it: if it is added again, its calls will run"
 
 
 def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
