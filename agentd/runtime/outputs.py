@@ -183,7 +183,7 @@ class Emitter:
         self._empty_plugs()
         if type(value) not in PLAIN and is_route(value):
             plugs = _plugs_of(value)
-            # The result of a step is the list of its values, whichever plugs they name.
+            # The result of a step lists each value once, unless it names no plug.
             for name in plugs[:1] if self._call.get("is_step") else plugs:
                 self._send(value.result, name)
         else:

@@ -1,24 +1,58 @@
-"""Keeps arguments as they are now, where they are written only later: in steps, and in sends of many calls.
+"""Keeps arguments as they are now, where they are sent only later: in steps, and in sends of many calls.
 
-A loop may reuse one array or one file for each of its values.
+A loop may reuse one array or one file for each of its values, or give the same large array to every call.
 """
 
 from __future__ import annotations
 
-import copy
-import io
-from typing import Any
+import hashlib
+import os
+import shutil
+import tempfile
+import weakref
+from contextlib import suppress
+from typing import IO, Any
 
 from flowctl.portable.formats.file_copies import FileCopy, fingerprint
+from flowctl.portable.formats.value_formats import FORMATS, open_source, type_name
 
 _SCALARS = (str, int, float, bool, bytes, type(None))
-_CHANGEABLE_LIBRARIES = ("numpy.", "pandas.", "polars.")
+_IN_MEMORY = 32 << 10
+_BLOCK = 1 << 20
+
+
+class Snapshot:
+    """A value in its format. A large one is in a temporary file, which ends with this object."""
+
+    def __init__(self, kind: str, facts: dict[str, Any], file: IO[bytes]) -> None:
+        self.kind = kind
+        self._facts = facts
+        self._source: str | bytes
+        if file.seek(0, os.SEEK_END) <= _IN_MEMORY:
+            file.seek(0)
+            self._source = file.read()
+            return
+        self._source = f"{file.name}.kept"
+        os.link(file.name, self._source)
+        weakref.finalize(self, _remove, self._source, os.getpid())
+
+    def write(self, file: IO[bytes]) -> dict[str, Any]:
+        """Write it as its format has, and return the same facts."""
+        with open_source(self._source) as content:
+            shutil.copyfileobj(content, file, _BLOCK)
+        return self._facts
+
+
+_taken: weakref.WeakValueDictionary[tuple[str, str, bytes], Snapshot] = (
+    weakref.WeakValueDictionary()
+)
+"""By their content."""
 
 
 def snapshot(value: Any) -> Any:
-    """Return a value with copies of its lists, dictionaries, arrays, tables and buffers.
+    """Return a value with new lists and dictionaries, and with a `Snapshot` for each array, table or open file.
 
-    Files may be too large for a copy, so the send fails if one has changed.
+    Files may be too large for a copy, so the send fails if a `FileCopy` has changed.
     """
     if type(value) in _SCALARS:
         return value
@@ -26,19 +60,35 @@ def snapshot(value: Any) -> Any:
         return {key: snapshot(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [snapshot(item) for item in value]
+    return _kept_object(value)
+
+
+def _kept_object(value: Any) -> Any:
     if isinstance(value, FileCopy):
         marked = FileCopy(value)
         marked.fingerprint = value.fingerprint or fingerprint(value)
         return marked
-    if isinstance(value, (bytearray, memoryview)):
+    kind = type_name(type(value))
+    if kind == "bytes":
         return bytes(value)
-    return copy.copy(value) if _is_in_changeable_memory(value) else value
+    if kind and kind != "file":
+        with suppress(ValueError, TypeError, ImportError, RuntimeError):  # the send reports it
+            return _take(kind, value)
+    return value
 
 
-def _is_in_changeable_memory(value: Any) -> bool:
-    from flowctl.portable.formats.value_formats import type_name  # its imports take time
+def _take(kind: str, value: Any) -> Snapshot:
+    with tempfile.NamedTemporaryFile(prefix="flowctl-") as file:
+        facts = FORMATS[kind].write(value, file.file)
+        file.seek(0)
+        digest = hashlib.sha256()
+        while block := file.read(_BLOCK):
+            digest.update(block)
+        content = kind, repr(facts), digest.digest()
+        return _taken.get(content) or _taken.setdefault(content, Snapshot(kind, facts, file))
 
-    if isinstance(value, (io.BytesIO, io.StringIO)):
-        return not value.closed
-    is_mapped = type(value).__name__ == "memmap"  # it may be larger than the memory
-    return type_name(type(value)).startswith(_CHANGEABLE_LIBRARIES) and not is_mapped
+
+def _remove(path: str, owner: int) -> None:
+    if os.getpid() == owner:  # not at the exit of a forked process
+        with suppress(OSError):
+            os.unlink(path)

@@ -26,6 +26,7 @@ from flowctl.portable.formats.references import (
     new_value_id,
     substitute,
 )
+from flowctl.portable.formats.snapshots import Snapshot
 from flowctl.portable.formats.unset_marks import UNSET_MARK, unmarked, without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
@@ -107,7 +108,8 @@ class ValueWriter:
         value_id, file = ("", io.BytesIO()) if is_small else self._create()
         with file:
             try:
-                facts = FORMATS[kind].write(value, file)
+                is_written = isinstance(value, Snapshot)
+                facts = value.write(file) if is_written else FORMATS[kind].write(value, file)
             except (ImportError, RuntimeError) as error:  # such as a type that Arrow lacks
                 raise ValueError(f"a {kind} cannot be written: {error}") from error
             size = file.seek(0, os.SEEK_END)
@@ -134,6 +136,8 @@ def placeholder(value: Any) -> Any:
 
 def _require_format(value: Any) -> str:
     """Return the type of a value that is not JSON; raises TypeError if it has no format."""
+    if isinstance(value, Snapshot):
+        return value.kind
     if kind := type_name(type(value)):
         return kind
     raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")

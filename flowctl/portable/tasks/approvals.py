@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
-from flowctl.portable.formats.snapshots import snapshot
 from flowctl.portable.tasks.compositions import Composable, Composition
-from flowctl.portable.tasks.steps import Step
+from flowctl.portable.tasks.steps import Step, as_given
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -64,7 +63,7 @@ class Approval(_Base[T, R]):
     def s(self, value: T, /) -> Composition[R]:
         """Return the approval of this value, without requesting it."""
         try:
-            step = Step(self, snapshot(self.converter.dump(value)), "application/json")
+            step = Step(self, as_given(self.converter.dump(value)), "application/json")
         except Mismatch as error:
             raise TypeError(f"{self.name}: {error}") from None
         return Composition(step, *self.outline)

@@ -47,6 +47,13 @@ class Branches(NamedTuple):
 Part = Union[Step, Series, Branches]
 
 
+def as_given(arguments: Any) -> Any:
+    """Return a snapshot of converted arguments that are sent only later."""
+    from flowctl.portable.formats.snapshots import snapshot  # its imports take time
+
+    return snapshot(arguments)
+
+
 def in_series(first: Part, second: Part) -> Series:
     """Return one series of both, so that a long chain is not nested."""
     sides = (side.parts if isinstance(side, Series) else (side,) for side in (first, second))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import tempfile
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import InitVar, dataclass
@@ -339,6 +341,19 @@ def test_each_call_gets_a_reused_array_as_it_was_given():
     with LocalFlow():
         assert score.map(sweep()).call() == [2, 4, 6]
         assert [handle.result() for handle in score.send_many(sweep())] == [2, 4, 6]
+
+
+def test_steps_share_an_unchanged_array_in_a_file_that_ends_with_them(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    weights = np.ones(100_000)
+    steps = score.map([weights] * 5)
+    assert len(list(tmp_path.glob("flowctl-*.kept"))) == 1
+    weights += 1
+    with LocalFlow():
+        assert steps.call() == [100_000] * 5
+    del steps
+    gc.collect()
+    assert not list(tmp_path.glob("flowctl-*.kept"))
 
 
 def test_a_file_that_changes_before_it_is_sent_is_refused(tmp_path):
