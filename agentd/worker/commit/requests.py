@@ -83,7 +83,8 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
     if call is None:
         raise Refused("a call can read only the input of its own run")
     run_id = call.message.run_id
-    if call.message.id == CallId(run_id):
+    is_retry_of_first = call.message.replays and not call.message.parent
+    if call.message.id == CallId(run_id) or is_retry_of_first:
         socket, given = call.route.socket.name, call.whole_input()
     else:
         socket, given = _recorded_input(serving.control, call.route.network, run_id)
@@ -92,8 +93,11 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
     return socket, given.content_type == ARGUMENTS, body.decode()
 
 
-def _recorded_input(control: Control, network: str, call_id: str) -> tuple[str, Value]:
-    calls = control.store.traffic.calls
+def _recorded_input(control: Control, network: str, run_id: str) -> tuple[str, Value]:
+    calls, call_id = control.store.traffic.calls, run_id
+    # A retry may be a new call in the same run, with an edited input.
+    while retries := [call for call in calls.replays([call_id]) if call.run_id == run_id]:
+        call_id = retries[-1].id
     if (given := calls.input(call_id)) is None:
         raise Refused("the first call of this run is not on record; its task needs `track: all`")
     first = calls.get(call_id)

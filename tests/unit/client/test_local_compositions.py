@@ -7,7 +7,18 @@ from decimal import Decimal
 import pytest
 
 from agentd.worker.call import canvas_steps
-from flowctl import Approved, CallFailed, LocalFlow, TimedOut, parallel, pipeline
+from flowctl import (
+    App,
+    Approved,
+    CallFailed,
+    Composition,
+    Context,
+    LocalFlow,
+    TimedOut,
+    parallel,
+    pipeline,
+)
+from flowctl.client.values import arguments
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
@@ -379,3 +390,35 @@ def test_every_call_of_a_composition_is_counted_before_and_after_its_retry(flow,
     repair(flow, tmp_path)
     assert flow.results(shop.summary) == [["1: 5.5"]]
     assert missing_calls(handle.trace()) == 0
+
+
+corrected = App("corrected")
+
+
+@corrected.task
+def receive(address: str) -> Composition[str]:
+    if address == "nowhere":
+        raise ValueError(address)
+    return deliver.s(1)
+
+
+@corrected.task(context=True)
+def deliver(context: Context, _count: int) -> str:
+    return context.run_input(receive)
+
+
+@corrected.task
+def report(_failure: dict) -> None: ...
+
+
+corrected.plug(receive, report, on="error")
+
+
+def test_the_input_of_a_run_is_that_of_its_edited_retry():
+    with LocalFlow() as local:
+        handle = receive.send("nowhere")
+        local.failures()
+        failed = calls.find(local._control, handle.id)
+        replays.retry(local._control, [failed], arguments({"address": "Main Street"}))
+        local.resume()
+        assert local.results(deliver) == ["Main Street"]
