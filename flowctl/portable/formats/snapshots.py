@@ -43,6 +43,17 @@ class Snapshot:
         return self._facts
 
 
+class _Unwritable(Snapshot):
+    """A value whose error the send reports. It is not read again: a file would give only its rest."""
+
+    def __init__(self, kind: str, error: Exception) -> None:
+        self.kind = kind
+        self._error = error
+
+    def write(self, _file: IO[bytes]) -> dict[str, Any]:
+        raise self._error
+
+
 _taken: weakref.WeakValueDictionary[tuple[str, str, bytes], Snapshot] = (
     weakref.WeakValueDictionary()
 )
@@ -72,8 +83,10 @@ def _kept_object(value: Any) -> Any:
     if kind == "bytes":
         return bytes(value)
     if kind and kind != "file":
-        with suppress(ValueError, TypeError, ImportError, RuntimeError):  # the send reports it
+        try:
             return _take(kind, value)
+        except (ValueError, TypeError, ImportError, RuntimeError) as error:
+            return _Unwritable(kind, error)
     return value
 
 

@@ -11,10 +11,11 @@ import re
 import shutil
 import sys
 import typing
-from contextlib import contextmanager, suppress
+import weakref
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
-from typing import IO, Any, Callable, Dict, Iterator, NamedTuple, Union
+from typing import IO, Any, Callable, Dict, NamedTuple, Union
 
 from flowctl.portable.formats.file_copies import FileCopy, fingerprint, is_file_of_call
 from flowctl.portable.formats.sender_warnings import warn_sender
@@ -26,6 +27,8 @@ _BLOCK = 1 << 20
 _LONGEST_DTYPE = 9800
 """numpy reads headers of up to 10,000 bytes, with the shape."""
 _BYTES, _ARROW = "application/octet-stream", "application/vnd.apache.arrow.file"
+_used_up: weakref.WeakSet[Any] = weakref.WeakSet()
+"""The open files whose content was sent, and which could not return to their position."""
 
 
 class Format(NamedTuple):
@@ -112,25 +115,38 @@ def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     if value.closed:
         raise ValueError("the file is closed; return it while it is open, or return its Path")
     is_text = isinstance(value.read(0), str)
-    with _kept_position(value):
+    position, is_empty = _position(value), True
+    try:
         while block := value.read(_BLOCK):
             file.write(block.encode() if is_text else block)
+            is_empty = False
+    finally:
+        if not (_return_to(value, position) or is_empty):
+            _used_up.add(value)
+    if is_empty and value in _used_up:
+        raise ValueError(
+            "an earlier call has got the content of this file, which cannot return to its position; "
+            "read it once, and send the text or the bytes"
+        )
     name = getattr(value, "name", None)
     return {"text": is_text, **({"name": os.path.basename(name)} if type(name) is str else {})}
 
 
-@contextmanager
-def _kept_position(file: IO[Any]) -> Iterator[None]:
-    """Return a file to its position, unless it is a pipe or the like: else it would be empty when sent again."""
-    position = None
-    with suppress(OSError):
-        position = file.tell()
+def _position(file: IO[Any]) -> int | None:
+    """Return the position of a file; None for a pipe, and for a text file after `next`."""
     try:
-        yield
-    finally:
-        if position is not None:
-            with suppress(OSError):
-                file.seek(position)
+        return file.tell()
+    except OSError:
+        return None
+
+
+def _return_to(file: IO[Any], position: int | None) -> bool:
+    """Return a file to a position, so that it can be sent again; return whether that is possible."""
+    if position is not None:
+        with suppress(OSError):
+            file.seek(position)
+            return True
+    return False
 
 
 def _read_open(source: Source, facts: _Facts, _: Any) -> Any:

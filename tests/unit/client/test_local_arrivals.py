@@ -10,7 +10,7 @@ from dataclasses import InitVar, dataclass
 from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TextIO
 from uuid import UUID, uuid4
 
 import numpy as np
@@ -18,7 +18,7 @@ import pydantic
 import pydantic.v1
 import pytest
 
-from flowctl import App, FileCopy, LocalFlow, Route
+from flowctl import App, FileCopy, LocalFlow, Route, parallel
 from flowctl.errors import InvalidArguments, InvalidInput
 from flowctl.portable.converters.conversion import converter
 
@@ -312,6 +312,11 @@ def upload(report: FileCopy) -> str:
 
 
 @reuse.task
+def count_lines(table: TextIO) -> int:
+    return len(table.readlines())
+
+
+@reuse.task
 def book(amount: int) -> int:
     return amount
 
@@ -368,6 +373,17 @@ def test_a_file_that_changes_before_it_is_sent_is_refused(tmp_path):
                 send(reports("report"))
         assert local.results(upload) == []
         assert upload.map(reports("{}")).call() == ["ann", "bob"]
+
+
+@pytest.mark.parametrize(
+    ("last_row", "reason"), [(b"2\n", "cannot return to its position"), (b"\xe9\n", "can't decode")]
+)
+def test_no_call_gets_only_the_rest_of_an_open_file(tmp_path, last_row, reason):
+    (path := tmp_path / "rows.csv").write_bytes(b"number\n" + b"1\n" * 10_000 + last_row)
+    with LocalFlow(), path.open(encoding="utf-8") as table:
+        next(table)
+        with pytest.raises(InvalidInput, match=reason):
+            parallel(count_lines, count_lines).call(table)
 
 
 def test_a_step_lists_each_value_once_whichever_plugs_it_names():
