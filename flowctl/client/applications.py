@@ -97,7 +97,7 @@ class ApplicationCluster(ABC, Generic[App]):
             InvalidInput: several networks may be meant.
         """
         if parent := os.environ.get(cluster_use.PARENT_NETWORK):
-            self._await_report(app, parent)
+            self._await_reports(app, parent, task)
         try:
             return self._choose(self._networks(), app, task)
         except NotFound:  # it may have been applied a moment ago
@@ -130,11 +130,13 @@ class ApplicationCluster(ABC, Generic[App]):
         )
         raise NotFound("processor", name_of(queue), message=f"{message}; {remedy}", remedy=remedy)
 
-    def _await_report(self, app: App, parent: str) -> None:
-        """Wait for the workers of a task's network to name their application, if the choice depends on that."""
+    def _await_reports(self, app: App, parent: str, task: str) -> None:
+        """Wait for the workers of networks to name their applications, if the choice in a task depends on that."""
         named, title = self.names(app)
+        if named or os.environ.get("FLOWCTL_NETWORK"):
+            return
         clock = self.session.control.clock
-        while not named and _is_undecided(self._networks(), title, parent):
+        while _is_undecided(self._networks(), title, parent, task):
             self._report_due = self._report_due or clock.monotonic() + _REPORT_TIMEOUT
             self._applied = self._read(None)  # a report changes no revision
             if clock.monotonic() >= self._report_due:
@@ -194,11 +196,16 @@ def _application_of(sockets: dict[str, Socket]) -> str | None:
     return next((name.removeprefix(APPLICATION_PREFIX) for name in names), None)
 
 
-def _is_undecided(networks: Applications, title: str, parent: str) -> bool:
-    """Return whether the network of a task may be a copy of the one with the sender's name, or another application."""
-    own = name_of(title) if title else parent
-    has_both = own != parent and {own, parent} <= networks.keys()
-    return has_both and _application_of(networks[parent]) is None
+def _is_undecided(networks: Applications, title: str, parent: str, task: str) -> bool:
+    """Return whether several networks have a task, and the choice among them needs a name that is not reported."""
+    if not title or parent not in networks or name_of(title) == parent:
+        return False
+    running = _application_of(networks[parent])
+    if running == title or (running is not None and name_of(title) in networks):
+        return False
+    candidates = _with_task(networks, task, "") or list(networks)
+    names = [_application_of(networks[name]) for name in {parent, *candidates}]
+    return len(candidates) > 1 and None in names
 
 
 def _home(networks: Applications, title: str, parent: str) -> str:
@@ -210,8 +217,9 @@ def _home(networks: Applications, title: str, parent: str) -> str:
     if not title or running == title or own == parent:
         return parent
     if own not in networks:
-        is_applied = running is not None and title in map(_application_of, networks.values())
-        return "" if is_applied else parent
+        names = set(map(_application_of, networks.values()))
+        is_mere_client = title not in names and None not in names
+        return parent if is_mere_client else ""
     # A task of a copy, such as staging, must not reach the original of another application.
     return own if running is not None and parent == name_of(running) else ""
 

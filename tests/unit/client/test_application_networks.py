@@ -30,7 +30,7 @@ def network_for(monkeypatch, task, parent="", *, sender="shop", selected=""):
 
 def sockets(application, tasks):
     found = {name: SimpleNamespace(spec=SimpleNamespace(task=name), task=None) for name in tasks}
-    reported = SimpleNamespace(module=f"celery:{application}")
+    reported = application and SimpleNamespace(module=f"celery:{application}")
     others = SimpleNamespace(spec=SimpleNamespace(task="other-tasks"), task=reported)
     return found | {"other-tasks": others}
 
@@ -71,6 +71,12 @@ def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
     monkeypatch.setenv(PARENT_NETWORK, "reports")
     app = SimpleNamespace(main="shop", conf=SimpleNamespace(broker_transport_options={}))
     assert Cluster().network(app, "erase") == "shop"
+
+
+def test_a_network_that_has_not_reported_may_run_the_application_of_the_sender(monkeypatch):
+    monkeypatch.setitem(NETWORKS, "orders-live", (None, ["erase"]))
+    with pytest.raises(InvalidInput, match="several networks"):
+        network_for(monkeypatch, "erase", "reports", sender="orders")
 
 
 def test_a_task_of_a_copy_must_name_the_network_of_another_application(monkeypatch):
