@@ -14,6 +14,25 @@ from flowctl import CallFailed, parallel
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.composing_app import SOURCE
 
+STREAM = """
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+@app.task(stream=True)
+def feed(mark: str) -> Iterator[int]:
+    yield 1
+    while not Path(mark).exists():
+        time.sleep(0.05)
+
+@app.task(context=True, processor="readers")
+def read_mark(context: Context, value: int) -> int:
+    Path(context.run_input(feed)).touch()
+    return value
+
+app.plug(feed, read_mark)
+"""
+
 
 @pytest.fixture(scope="module", params=["embedded", "servers"])
 def cluster(request, tmp_path_factory):
@@ -36,7 +55,7 @@ def ledger(cluster, tmp_path_factory):
 @pytest.fixture(scope="module")
 def shop(cluster, ledger, tmp_path_factory):
     project = tmp_path_factory.mktemp("project")
-    (project / "composing_shop.py").write_text(SOURCE)
+    (project / "composing_shop.py").write_text(SOURCE + STREAM)
     (project / "requirements.txt").touch()
     with pytest.MonkeyPatch.context() as patch:
         for name, value in cluster.env.items():
@@ -66,6 +85,10 @@ def test_a_later_step_reads_the_approver_and_the_input_of_its_run(cluster, shop)
     until(lambda: cluster.json("ls", "approvals")["items"], "the approval waits")
     cluster.flowctl("approve", handle.id, "-m", "fine")
     assert handle.run_result(shop.confirm, TIMEOUT) == "fine: 1 of ['tea'], by True"
+
+
+def test_the_input_of_a_stream_can_be_read_while_it_runs(shop, tmp_path):
+    assert shop.feed.send(str(tmp_path / "mark")).run_result(shop.read_mark, TIMEOUT) == 1
 
 
 def test_each_order_is_charged_once_although_all_processes_are_killed(cluster, shop, ledger):

@@ -20,10 +20,12 @@ from agentd.worker.commit.value_checksums import stored_checksum
 from flowctl.errors import FlowError
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Yielded
+from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import DIVERGED, Failure, Message, Outgoing
 from flowctl.model.calls.tickets import at_stream_end
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.system.backoff import Backoff
@@ -145,6 +147,9 @@ def _begin(control: Control, calls: Sequence[ActiveCall], lengths: Mapping[CallI
     now = control.clock.now()
     records = [call.running_record(now) for call in calls]
     control.store.traffic.recorder.begin(records)
+    for call in calls:  # the receivers of its values may read the input of their run
+        if not call.message.parent and call.route.processor.spec.track is Track.ALL:
+            control.store.traffic.recorder.record_input(call.message.id, keep(call.whole_input()))
     if events := [_resumed(call, lengths[call.id], now) for call in records if lengths[call.id]]:
         control.store.events.add(events)
 

@@ -17,6 +17,7 @@ from flowctl.model.calls.call_events import BATCH, Attempt, pack
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.commits import Committed, Finished, Known
+from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
@@ -40,7 +41,7 @@ from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode
-from flowctl.state.db.rows import select, write_events
+from flowctl.state.db.rows import select, update, write_events
 from flowctl.state.db.traffic_tables import (
     CLAIMS,
     DEPENDENT_TABLES,
@@ -100,6 +101,12 @@ class Recorder(Repository):
         starts = [Finished(call=call) for call in written if (call.id, call.attempt) not in resumed]
         rows = {start.call.id: call_row(self.database, start.call) for start in starts}
         write_events(self.database, _events(self.database, starts, rows))
+
+    @idempotent_writing
+    def record_input(self, call_id: CallId, given: StoredInput) -> None:
+        """Record the input of a running call, which otherwise comes with its outcome."""
+        is_running = [CallRow.id == call_id, CallRow.status == CallStatus.RUNNING]
+        update(self.database, CallRow, is_running, input=given.text, input_type=given.type)
 
     @reading
     def known_calls(self, ids: Sequence[str]) -> dict[CallId, Known]:
