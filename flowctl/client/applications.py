@@ -158,9 +158,11 @@ class ApplicationCluster(ABC, Generic[App]):
             raise NotFound("network", named, message=message, remedy=remedy)
         home = _home(networks, title, parent)
         found = _with_task(networks, task, home) or list(networks)
-        if len(found) == 1:
+        if _is_undecided(networks, title, parent, task):
+            found = list(networks)
+        elif len(found) == 1:
             return found[0]
-        if home in found:
+        elif home in found:
             return home
         raise InvalidInput(
             f"several networks have a {self.framework.title()} application ({', '.join(sorted(found))}); choose one with "
@@ -197,15 +199,18 @@ def _application_of(sockets: dict[str, Socket]) -> str | None:
 
 
 def _is_undecided(networks: Applications, title: str, parent: str, task: str) -> bool:
-    """Return whether several networks have a task, and the choice among them needs a name that is not reported."""
+    """Return whether the choice of a network in a task of `parent` needs a name that is not reported."""
     if not title or parent not in networks or name_of(title) == parent:
         return False
     running = _application_of(networks[parent])
-    if running == title or (running is not None and name_of(title) in networks):
+    candidates = _with_task(networks, task, parent)
+    if running is None:
+        return len(candidates) != 1 or candidates != _with_task(networks, task, "")
+    if running == title or name_of(title) in networks:
         return False
-    candidates = _with_task(networks, task, "") or list(networks)
-    names = [_application_of(networks[name]) for name in {parent, *candidates}]
-    return len(candidates) > 1 and None in names
+    return len(candidates) > 1 and any(
+        _application_of(networks[name]) is None for name in candidates
+    )
 
 
 def _home(networks: Applications, title: str, parent: str) -> str:
@@ -217,9 +222,8 @@ def _home(networks: Applications, title: str, parent: str) -> str:
     if not title or running == title or own == parent:
         return parent
     if own not in networks:
-        names = set(map(_application_of, networks.values()))
-        is_mere_client = title not in names and None not in names
-        return parent if is_mere_client else ""
+        is_applied = title in map(_application_of, networks.values())
+        return "" if is_applied else parent
     # A task of a copy, such as staging, must not reach the original of another application.
     return own if running is not None and parent == name_of(running) else ""
 

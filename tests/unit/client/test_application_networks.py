@@ -79,6 +79,12 @@ def test_a_network_that_has_not_reported_may_run_the_application_of_the_sender(m
         network_for(monkeypatch, "erase", "reports", sender="orders")
 
 
+def test_an_unrelated_network_that_has_not_reported_changes_nothing(monkeypatch):
+    monkeypatch.setitem(NETWORKS, "new", (None, ["other"]))
+    for task in ("mail", "refund"):
+        assert network_for(monkeypatch, task, "shop", sender="client") == "shop"
+
+
 def test_a_task_of_a_copy_must_name_the_network_of_another_application(monkeypatch):
     with pytest.raises(InvalidInput, match="several networks"):
         network_for(monkeypatch, "mail", "trial")
