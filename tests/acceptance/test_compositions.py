@@ -14,7 +14,7 @@ from flowctl import CallFailed, parallel
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.composing_app import SOURCE
 
-STREAM = """
+FURTHER_TASKS = """
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -31,6 +31,10 @@ def read_mark(context: Context, value: int) -> int:
     return value
 
 app.plug(feed, read_mark)
+
+@app.task
+def prices(items: list[str]) -> Composition[list[Decimal]]:
+    return parallel(price.s(item) for item in items)
 """
 
 
@@ -55,7 +59,7 @@ def ledger(cluster, tmp_path_factory):
 @pytest.fixture(scope="module")
 def shop(cluster, ledger, tmp_path_factory):
     project = tmp_path_factory.mktemp("project")
-    (project / "composing_shop.py").write_text(SOURCE + STREAM)
+    (project / "composing_shop.py").write_text(SOURCE + FURTHER_TASKS)
     (project / "requirements.txt").touch()
     with pytest.MonkeyPatch.context() as patch:
         for name, value in cluster.env.items():
@@ -76,6 +80,7 @@ def test_programs_and_tasks_compose(shop):
     both = parallel(shop.price.map(["tea"]), shop.count_down.s(3))
     assert both.call(timeout=TIMEOUT) == ([Decimal("4.5")], 0)
     assert shop.lengths.options(timeout=TIMEOUT).call(2_000_000) == (2_000_000, 2_000_000)
+    assert shop.prices.options(timeout=TIMEOUT).call(["cup"]) == [9]
     handles = shop.price.send_many(["tea", "cup"])
     assert [handle.result(TIMEOUT) for handle in handles] == [Decimal("4.5"), Decimal(9)]
 
