@@ -114,6 +114,15 @@ def add_folder(found: Dependencies, folder: str) -> bool:
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
         package = LocalProject(_normal_version(version), "".join(_entry_points(table)))
+        if (
+            name not in found.imported
+            and "version" in (dig(table, "project", "dynamic") or ())
+            and package.version == "0"
+        ):
+            found.warnings.append(
+                f"{file_in(folder)} has a dynamic version, so importlib.metadata gives tasks the version 0 "
+                f"of {name}; if they need it, write it into that file"
+            )
         found.imported.setdefault(name, package)
     return not is_compiled
 

@@ -404,6 +404,12 @@ def test_a_folder_for_another_platform_is_not_imported(files: dict[str, str], sy
     assert ("common" in found.imported) == (system == "linux")
 
 
+def test_a_dynamic_version_is_named() -> None:
+    found = read({"pyproject.toml": '[project]\nname = "shop"\ndynamic = ["version"]'})
+    (warning,) = found.warnings
+    assert "gives tasks the version 0 of shop" in warning
+
+
 def test_a_lock_with_versions_for_several_pythons_is_named() -> None:
     files = {"pyproject.toml": POETRY, "poetry.lock": POETRY_LOCK}
     (warning,) = forked(read(files), {"base": "3", "web": "1.5"})
