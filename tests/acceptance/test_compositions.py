@@ -27,7 +27,7 @@ def feed(mark: str) -> Iterator[int]:
 
 @app.task(context=True, processor="readers")
 def read_mark(context: Context, value: int) -> int:
-    Path(context.run_input(feed)).touch()
+    Path(context.run_input(feed) + ".read").touch()
     return value
 
 app.plug(feed, read_mark)
@@ -92,8 +92,12 @@ def test_a_later_step_reads_the_approver_and_the_input_of_its_run(cluster, shop)
     assert handle.run_result(shop.confirm, TIMEOUT) == "fine: 1 of ['tea'], by True"
 
 
-def test_the_input_of_a_stream_can_be_read_while_it_runs(shop, tmp_path):
-    assert shop.feed.send(str(tmp_path / "mark")).run_result(shop.read_mark, TIMEOUT) == 1
+def test_the_input_of_a_stream_can_be_read_while_it_runs(cluster, shop, tmp_path):
+    handle = shop.feed.send(str(end := tmp_path / "end"))
+    until(end.with_suffix(".read").exists, "a later call reads the input")
+    assert "is running" in cluster.invoke("replay", handle.id).stderr
+    end.touch()
+    assert handle.run_result(shop.read_mark, TIMEOUT) == 1
 
 
 def test_each_order_is_charged_once_although_all_processes_are_killed(cluster, shop, ledger):

@@ -23,7 +23,6 @@ from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Pointer
 from flowctl.model.calls.joining import JOIN_TIMEOUT
 from flowctl.model.calls.messages import (
-    RESULT_PLUG,
     Failure,
     Gather,
     Message,
@@ -82,6 +81,9 @@ class Repeat(Struct, frozen=True, kw_only=True):
             f"{socket} does not run again: replay the call that its values descend from"
             for socket in self.ends_before
         ]
+        if self.old.status not in TERMINAL:
+            remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
+            notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")
         return [*notes, _HIDDEN_LINK] if self.has_hidden_link else notes
 
 
@@ -225,11 +227,9 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     reported_failures.refuse_left_steps(control, old)
     if _is_pattern(old):
         raise _not_in_recipe(old)
-    if old.plug == RESULT_PLUG:
-        raise Refused(
-            f"call {old.id} only passes on the result of a composition",
-            remedy=f"replay its task instead: flowctl replay {old.parent}",
-        )
+    reported_failures.refuse_relay(old)
+    if old.status is CallStatus.RUNNING and edited is None:
+        raise Refused(f"call {old.id} is running", remedy="wait until it has ended")
     socket = control.store.flows.socket(place, network)
     edited = edited and replaced_inputs.prepare(control, [old], edited)
     message = new_message(

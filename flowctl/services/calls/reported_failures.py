@@ -96,6 +96,19 @@ def refuse_left_steps(control: Control, call: Call) -> None:
         )
 
 
+def refuse_relay(call: Call) -> None:
+    """Refuse to replay the call that reports the outcome of a composition.
+
+    Raises:
+        Refused: it is such a call.
+    """
+    if call.plug == RESULT_PLUG:
+        raise Refused(
+            f"call {call.id} only passes on the result of a composition",
+            remedy=f"replay its task instead: flowctl replay {call.parent}",
+        )
+
+
 def _give_up_first(call: Call) -> str:
     return f"to send it again, which repeats all steps and needs a new key, first end this run: flowctl cancel --run {call.run_id}"
 

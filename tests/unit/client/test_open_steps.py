@@ -127,6 +127,12 @@ def test_a_run_that_was_given_up_stays_ended(flow, shop, tmp_path, command):
     assert charges_after_return(flow, tmp_path) == ["charge 7 4.5"]
 
 
+def test_the_replay_of_an_open_composition_warns(flow, shop):
+    handle = shop.checkout.send(shop.Order(7, ["samovar"]))
+    (note,) = replays.replay(flow._control, handle.id).notes
+    assert "has not ended, so both will run" in note
+
+
 def test_find_and_trace_name_a_paused_step(flow, shop):
     request(flow, "tasks.total", Desired.PAUSED)
     handle = shop.plugged.send(shop.Order(7, ["tea", "cup"]))
