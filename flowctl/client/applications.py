@@ -203,9 +203,9 @@ def _is_undecided(networks: Applications, title: str, parent: str, task: str) ->
     if not title or parent not in networks or name_of(title) == parent:
         return False
     running = _application_of(networks[parent])
-    candidates = _with_task(networks, task, parent)
+    candidates = _with_task(networks, task, "")
     if running is None:
-        return len(candidates) != 1 or candidates != _with_task(networks, task, "")
+        return len(candidates) != 1 or candidates != _with_task(networks, task, parent)
     if running == title or name_of(title) in networks:
         return False
     return len(candidates) > 1 and any(

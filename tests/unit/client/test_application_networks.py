@@ -73,8 +73,9 @@ def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
     assert Cluster().network(app, "erase") == "shop"
 
 
-def test_a_network_that_has_not_reported_may_run_the_application_of_the_sender(monkeypatch):
-    monkeypatch.setitem(NETWORKS, "orders-live", (None, ["erase"]))
+@pytest.mark.parametrize("tasks", [["erase"], ["erase", "render"]])
+def test_a_network_that_has_not_reported_may_run_the_application_of_the_sender(monkeypatch, tasks):
+    monkeypatch.setitem(NETWORKS, "orders-live", (None, tasks))
     with pytest.raises(InvalidInput, match="several networks"):
         network_for(monkeypatch, "erase", "reports", sender="orders")
 
