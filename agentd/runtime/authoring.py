@@ -87,7 +87,9 @@ def _compose(name: str, /, *parts: Any, **options: Any) -> Any:
     """Replace `parallel` and `pipeline`, which work with tasks but not with the sockets of a `Flow`."""
     compositions = importlib.import_module(_COMPOSITIONS)
     parts = compositions.with_lists(parts)
-    if compositions.are_of_tasks(parts) or (name == "parallel" and parts == ([],)):
+    if compositions.are_of_tasks(parts) or (
+        name == "parallel" and not compositions.flattened(parts)
+    ):
         return getattr(compositions, name)(*parts, **options)
     return _Client()
 

@@ -34,7 +34,7 @@ app.plug(feed, read_mark)
 
 @app.task
 def prices(items: list[str]) -> Composition[list[Decimal]]:
-    return parallel(price.s(item) for item in items)
+    return parallel(price.s(item) for item in items) if items else parallel(())
 """
 
 
@@ -81,6 +81,7 @@ def test_programs_and_tasks_compose(shop):
     assert both.call(timeout=TIMEOUT) == ([Decimal("4.5")], 0)
     assert shop.lengths.options(timeout=TIMEOUT).call(2_000_000) == (2_000_000, 2_000_000)
     assert shop.prices.options(timeout=TIMEOUT).call(["cup"]) == [9]
+    assert not shop.prices.options(timeout=TIMEOUT).call([])
     handles = shop.price.send_many(["tea", "cup"])
     assert [handle.result(TIMEOUT) for handle in handles] == [Decimal("4.5"), Decimal(9)]
 
