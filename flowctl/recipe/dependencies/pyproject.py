@@ -114,17 +114,20 @@ def add_folder(found: Dependencies, folder: str) -> bool:
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
         package = LocalProject(_normal_version(version), "".join(_entry_points(table)))
-        if (
-            name not in found.imported
-            and "version" in (dig(table, "project", "dynamic") or ())
-            and package.version == "0"
-        ):
-            found.warnings.append(
-                f"{file_in(folder)} has a dynamic version, so importlib.metadata gives tasks the version 0 "
-                f"of {name}; if they need it, write it into that file"
-            )
+        if name not in found.imported:
+            found.warnings += _dynamic_warnings(file_in(folder), name, table, package.version)
         found.imported.setdefault(name, package)
     return not is_compiled
+
+
+def _dynamic_warnings(file: str, name: str, table: Table, version: str) -> Iterator[str]:
+    """Yield a warning for the metadata that only a build backend knows: an imported package is not built."""
+    dynamic = dig(table, "project", "dynamic") or ()
+    remedy = f"if they need that, write it into {file}"
+    if "version" in dynamic and version == "0":
+        yield f"{name} has a dynamic version, so importlib.metadata gives tasks the version 0; {remedy}"
+    if any(key in dynamic for key in ("entry-points", "scripts", "gui-scripts")):
+        yield f"{name} has dynamic entry points, so tasks find only those in its pyproject.toml; {remedy}"
 
 
 def _normal_version(text: str) -> str:

@@ -404,10 +404,11 @@ def test_a_folder_for_another_platform_is_not_imported(files: dict[str, str], sy
     assert ("common" in found.imported) == (system == "linux")
 
 
-def test_a_dynamic_version_is_named() -> None:
-    found = read({"pyproject.toml": '[project]\nname = "shop"\ndynamic = ["version"]'})
-    (warning,) = found.warnings
-    assert "gives tasks the version 0 of shop" in warning
+def test_dynamic_metadata_is_named() -> None:
+    table = '[project]\nname = "shop"\ndynamic = ["version", "entry-points"]'
+    version, entry_points = read({"pyproject.toml": table}).warnings
+    assert "gives tasks the version 0" in version
+    assert "shop has dynamic entry points" in entry_points
 
 
 def test_a_lock_with_versions_for_several_pythons_is_named() -> None:
