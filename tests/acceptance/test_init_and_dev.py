@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -18,6 +19,7 @@ from flowctl.errors import InvalidInput
 from flowctl.services.hosts import distribution, local_daemons
 from flowctl.services.local import projects
 from flowctl.system.polling import poll
+from tests.cluster import until
 from tests.pages import ROOT
 
 FLOWCTL = [sys.executable, "-m", "flowctl"]
@@ -140,3 +142,29 @@ def test_dev_follows_a_new_project(tmp_path: Path) -> None:
     assert [local_daemons.is_alive(daemon) for daemon in daemons] == [False, False]
     assert not (tmp_path / "live").exists()
     assert 'context = "live"' in (home / "config.toml").read_text()
+
+
+def test_each_start_of_dev_reads_its_secrets_again(tmp_path: Path) -> None:
+    code = "import os\ndef length(): return len(os.environ['KEY'])"
+    pay = {"source": {"code": code}, "sockets": {"length": {}}, "env": {"KEY": {"secret": "key"}}}
+    root, log = tmp_path / "shop", tmp_path / "log"
+    write(root, {"flow.yaml": json.dumps({"network": "shop", "processors": {"pay": pay}})})
+    env = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
+    env |= {"FLOWCTL_HOME": str(tmp_path / "home")}
+    call = [*FLOWCTL, "--context", "shop-dev", "call", "pay.length"]
+    for key, length in ("first key", 9), ("the second key", 14), ("", 14):
+        with log.open("w") as output:
+            dev = subprocess.Popen(
+                [*FLOWCTL, "dev", "flow.yaml"],
+                cwd=root,
+                env=env | {"KEY": key},
+                stdout=output,
+                stderr=output,
+            )
+        try:
+            until(lambda: "is ready" in log.read_text(), "dev is ready")
+            assert int(subprocess.check_output(call, env=env)) == length
+        finally:
+            dev.send_signal(signal.SIGHUP)
+            dev.wait(120)
+    assert 'KEY is not set, so secret "key" keeps its earlier value' in log.read_text()

@@ -223,12 +223,7 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
         Refused: a variable is not set.
         InvalidInput: a variable has a value that a secret cannot have.
     """
-    variables = {
-        value.secret: variable
-        for processor in spec.processors
-        for variable, value in processor.env.items()
-        if isinstance(value, SecretReference)
-    }
+    variables = _variables(spec)
     known = {secret.name for secret in control.store.secrets.list_secrets(spec.name)}
     for name in sorted(variables.keys() - known):
         if not (value := environ.get(variables[name])):
@@ -236,11 +231,43 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
                 f'secret "{name}" has no value in this run',
                 remedy=f"set the environment variable {variables[name]}",
             )
-        try:
-            set_value(control, f"{spec.name}/{name}", value)
-        except InvalidInput as error:
-            message = f"environment variable {variables[name]}: {error.message}"
-            raise InvalidInput(message, remedy=error.remedy) from error
+        _set_from_variable(control, f"{spec.name}/{name}", variables[name], value)
+
+
+def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> list[str]:
+    """Replace what an earlier session has provided; return a warning for each secret that keeps its value.
+
+    Raises:
+        InvalidInput: a variable has a value that a secret cannot have.
+    """
+    variables, warnings = _variables(spec), []
+    known = {secret.name for secret in control.store.secrets.list_secrets(spec.name)}
+    for name in sorted(variables.keys() & known):
+        if value := environ.get(variables[name]):
+            _set_from_variable(control, f"{spec.name}/{name}", variables[name], value)
+        else:
+            warnings.append(
+                f'{variables[name]} is not set, so secret "{name}" keeps its earlier value'
+            )
+    return warnings
+
+
+def _variables(spec: NetworkSpec) -> dict[str, str]:
+    """Return the variable that will contain each secret."""
+    return {
+        value.secret: variable
+        for processor in spec.processors
+        for variable, value in processor.env.items()
+        if isinstance(value, SecretReference)
+    }
+
+
+def _set_from_variable(control: Control, address: str, variable: str, value: str) -> None:
+    try:
+        set_value(control, address, value)
+    except InvalidInput as error:
+        message = f"environment variable {variable}: {error.message}"
+        raise InvalidInput(message, remedy=error.remedy) from error
 
 
 def _address(control: Control, address: str) -> tuple[str, str]:

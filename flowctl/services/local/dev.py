@@ -245,6 +245,8 @@ class _Watcher:
         control, is_first = self._control, recipe is self._recipe
         self._recipe = recipe
         recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
+        if is_first:
+            self._renew_secrets(recipe.spec)
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
         for warning in plans[0].warnings:
             if warning not in self._warnings:
@@ -255,6 +257,13 @@ class _Watcher:
         since = health.before(control)
         applying.carry_out(control, plans)
         self._since, self._waits_for = since, ""
+
+    def _renew_secrets(self, spec: NetworkSpec) -> None:
+        if any(processor.secrets() for processor in spec.processors):
+            from flowctl.services.access import secret_values  # loads `cryptography`
+
+            for warning in secret_values.renew(self._control, spec, os.environ):
+                self._report(Status(f"warning: {warning}"))
 
     def _reload(self, changed: list[str]) -> None:
         applied = recipes.find_applied(self._control, self._recipe.spec.name)
