@@ -484,3 +484,38 @@ def test_a_model_that_compares_only_its_id_must_arrive_whole():
     for value in (Entities(items=[changed]), Entities(members={changed})):
         with pytest.raises(Mismatch, match="would arrive"):
             dump(value)
+
+
+@dataclass
+class Picture:
+    pixels: np.ndarray
+    scale: float
+
+    def __post_init__(self):
+        self.pixels /= self.scale
+
+
+def test_the_constructor_of_a_dataclass_is_tried_on_a_copy_of_its_array():
+    dump = converter(Picture).dump
+    scaled = Picture(np.full(3, 255.0), 255)
+    with pytest.raises(Mismatch, match="the constructor of Picture runs again"):
+        dump(scaled)
+    assert scaled.pixels.tolist() == [1, 1, 1]
+    assert dump(Picture(np.ones(100_000), 1))["scale"] == 1
+
+
+@dataclass
+class Position:
+    status: str = field(init=False, default="new")
+
+
+class Basket(pydantic.BaseModel):
+    positions: list[Position]
+
+
+def test_a_field_that_is_not_sent_is_reported_inside_a_model():
+    basket = Basket(positions=[Position()])
+    converter(Basket).dump(basket)
+    basket.positions[0].status = "paid"
+    with pytest.warns(UserWarning, match=r"Position\.status has init=False"):
+        converter(Basket).dump(basket)

@@ -115,6 +115,16 @@ def _has_own_equality(cls: type) -> bool:
     return is_written and not method.__module__.startswith("pydantic")
 
 
+def unequal_pairs(sent: Any, arrived: Any) -> Iterator[tuple[Any, Any]]:
+    """Yield two values unless they are equal, and then the same for their parts."""
+    if is_equal(sent, arrived):
+        return
+    yield sent, arrived
+    own, theirs = (_parts(value) or {} for value in _paired(sent, arrived))
+    for step in own.keys() & theirs.keys():
+        yield from unequal_pairs(own[step], theirs[step])
+
+
 def leaves(value: Any) -> Iterator[tuple[str, Any]]:
     """Yield the innermost parts of a value with their paths; a part that occurs again is skipped."""
     waiting = [("", value)]

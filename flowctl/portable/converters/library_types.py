@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import math
 import re
@@ -14,8 +15,14 @@ from typing import Any, Callable, NamedTuple
 
 from flowctl.portable.converters import unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
-from flowctl.portable.converters.differences import Difference, differences, field_names, leaves
-from flowctl.portable.converters.record_types import check_subclass
+from flowctl.portable.converters.differences import (
+    Difference,
+    differences,
+    field_names,
+    leaves,
+    unequal_pairs,
+)
+from flowctl.portable.converters.record_types import check_subclass, warn_of_unsent
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.file_copies import FileCopy
 from flowctl.portable.formats.sender_warnings import warn_sender
@@ -69,6 +76,9 @@ def _library(hint: Any, codec: _Codec) -> Converter:
             _check_all(codec, found, written, arrived)
             for difference in found:
                 _warn(name, difference)
+        for own, theirs in unequal_pairs(value, arrived):
+            if dataclasses.is_dataclass(theirs):
+                warn_of_unsent(own, theirs)
         return written
 
     dump_all = _without_file_copies(dump, codec)

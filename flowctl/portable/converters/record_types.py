@@ -18,6 +18,8 @@ from flowctl.portable.converters.scalar_types import Converter, Mismatch, expect
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
 
+_checked_when_large: set[type] = set()
+
 _EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
 _CompileField = Callable[[str, Any], Converter]
 """Returns the converter of a field, given its name and its annotation."""
@@ -186,23 +188,61 @@ def _check_construction(
     """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
     try:
         text = json.dumps(written)
-    except TypeError:  # the constructor would get the arrays and files of the sender, not copies
+    except TypeError:
+        _check_with_copies(value, cls, written, read)
         return
     arrived = _construct(cls, read(json.loads(text)))
-    for field in dataclasses.fields(cls):
-        own = getattr(value, field.name, None)
-        theirs = getattr(arrived, field.name, None)
-        if not any(differences(own, theirs)):
+    for name in (field.name for field in dataclasses.fields(cls) if field.init):
+        own = getattr(value, name, None)
+        theirs = getattr(arrived, name, None)
+        if any(differences(own, theirs)) and any(differences(read(json.loads(text))[name], theirs)):
+            raise _changed_field(cls, name, own, theirs)
+    warn_of_unsent(value, arrived)
+
+
+def _check_with_copies(
+    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
+) -> None:
+    """Do the same for a dataclass with arrays, tables or files; large ones are copied only once for each class."""
+    from flowctl.portable.formats import snapshots, trial_copies  # their imports take time
+
+    if cls in _checked_when_large:
+        return
+    with trial_copies.trial_copy(written) as copy:
+        if copy is None:
+            return
+        given = read(copy.value)
+        before = snapshots.snapshot(given)
+        arrived = _construct(cls, given)
+        for name in before.keys() & field_names(cls):
+            own = getattr(value, name, None)
+            theirs = getattr(arrived, name, None)
+            after = snapshots.snapshot(theirs)
+            if any(differences(before[name], after)) and any(
+                differences(snapshots.snapshot(own), after)
+            ):
+                raise _changed_field(cls, name, own, theirs)
+        warn_of_unsent(value, arrived)
+    if copy.is_large:
+        _checked_when_large.add(cls)
+
+
+def _changed_field(cls: Any, name: str, own: Any, theirs: Any) -> Mismatch:
+    return Mismatch(
+        f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}; the constructor of "
+        f"{cls.__name__} runs again, and must leave its result as it is",
+        f".{name}",
+    )
+
+
+def warn_of_unsent(value: Any, arrived: Any) -> None:
+    """Warn of the parts of a dataclass that are not sent, and arrive with another value."""
+    for field in dataclasses.fields(arrived):
+        if field.init or not field.compare:
             continue
-        if field.init and any(differences(read(json.loads(text))[field.name], theirs)):
-            raise Mismatch(
-                f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}; the constructor of "
-                f"{cls.__name__} runs again, and must leave its result as it is",
-                f".{field.name}",
-            )
-        if not field.init and field.compare:
+        if any(differences(getattr(value, field.name, None), getattr(arrived, field.name, None))):
             warn_sender(
-                f"{cls.__name__}.{field.name} has init=False, so it is not sent and arrives with "
+                f"{type(arrived).__name__}.{field.name} has init=False, so it is not sent and arrives with "
                 "another value; remove init=False, or add compare=False if that is intended"
             )
     _warn_of_attributes(value, arrived)
