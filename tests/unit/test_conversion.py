@@ -496,12 +496,26 @@ class Picture:
 
 
 def test_the_constructor_of_a_dataclass_is_tried_on_a_copy_of_its_array():
-    dump = converter(Picture).dump
     scaled = Picture(np.full(3, 255.0), 255)
-    with pytest.raises(Mismatch, match="the constructor of Picture runs again"):
-        dump(scaled)
+    with pytest.warns(UserWarning, match="the constructor of Picture runs again"):
+        converter(Picture).dump(scaled)
     assert scaled.pixels.tolist() == [1, 1, 1]
-    assert dump(Picture(np.ones(100_000), 1))["scale"] == 1
+
+
+@dataclass
+class Direction:
+    vector: np.ndarray
+    plain: list[float]
+
+    def __post_init__(self):
+        self.vector = self.vector / np.linalg.norm(self.vector)
+        self.plain = [float(item / np.linalg.norm(self.plain)) for item in self.plain]
+
+
+def test_the_rounding_of_a_constructor_is_no_change(recwarn):
+    for vector in np.random.default_rng(1).random((20, 50)):
+        converter(Direction).dump(Direction(vector, vector.tolist()))
+    assert not recwarn
 
 
 @dataclass

@@ -6,9 +6,11 @@ import collections
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from functools import lru_cache
+from importlib import import_module
 from typing import Any, Callable, NamedTuple, TypeVar
 
 SEQUENCES = (list, tuple, collections.deque)
+_ROUNDINGS = 64
 _SETS = (set, frozenset)
 _COLLECTIONS = (dict, *_SETS, *SEQUENCES)
 _T = TypeVar("_T")
@@ -145,6 +147,12 @@ def is_equal(sent: Any, arrived: Any) -> bool:
         # In a repeated hour, times of different zones are never equal.
         are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
         return are_aware and sent.astimezone(timezone.utc) == arrived.astimezone(timezone.utc)
+    if (
+        type(sent) is type(arrived)
+        and hasattr(type(sent), "__array__")
+        and len(getattr(sent, "shape", ())) > 0
+    ):
+        return _have_same_cells(sent, arrived)
     try:
         if sent == arrived:
             return True
@@ -153,6 +161,24 @@ def is_equal(sent: Any, arrived: Any) -> bool:
         return _are_opaque(sent, arrived)
     has_equality = any("__eq__" in vars(cls) for cls in type(sent).__mro__[:-1])
     return _are_opaque(sent, arrived) and (is_nan or not has_equality)
+
+
+def _have_same_cells(sent: Any, arrived: Any) -> bool:
+    """Return whether arrays or tables are equal, apart from rounding; those that cannot be compared are."""
+    try:
+        if hasattr(sent, "equals") and sent.equals(arrived):
+            return True
+        numpy = import_module("numpy")
+        own, theirs = numpy.asarray(sent), numpy.asarray(arrived)
+        if own.shape != theirs.shape:
+            return False
+        if own.dtype.kind not in "fc":
+            return bool(numpy.array_equal(own, theirs, equal_nan=own.dtype.kind in "mM"))
+        largest = numpy.abs(own[numpy.isfinite(own)]).max(initial=0)
+        rounding = _ROUNDINGS * numpy.finfo(own.dtype).eps * largest
+        return bool(numpy.allclose(own, theirs, rtol=0, atol=rounding, equal_nan=True))
+    except (ImportError, TypeError, ValueError, RuntimeError):
+        return True
 
 
 def _are_opaque(sent: Any, arrived: Any) -> bool:

@@ -5,20 +5,20 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import json
+import math
 import reprlib
 import sys
 import typing
 from collections.abc import Collection
+from copy import deepcopy
 from functools import cached_property, partial
 from typing import Any, Callable
 
 from flowctl.portable.converters import unknown_fields
-from flowctl.portable.converters.differences import differences, field_names
+from flowctl.portable.converters.differences import differences, field_names, leaves
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
-
-_checked_when_large: set[type] = set()
 
 _EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
 _CompileField = Callable[[str, Any], Converter]
@@ -187,51 +187,58 @@ def _check_construction(
 ) -> None:
     """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
     try:
-        text = json.dumps(written)
+        copy_written = partial(json.loads, json.dumps(written))
+        is_json = True
     except TypeError:
-        _check_with_copies(value, cls, written, read)
-        return
-    arrived = _construct(cls, read(json.loads(text)))
+        if any(_is_in_file(part) for _, part in leaves(written)):
+            _warn_of_generated(cls)
+            return
+        copy_written = partial(deepcopy, written)
+        is_json = False
+    arrived = _construct(cls, read(copy_written()))
     for name in (field.name for field in dataclasses.fields(cls) if field.init):
         own = getattr(value, name, None)
         theirs = getattr(arrived, name, None)
-        if any(differences(own, theirs)) and any(differences(read(json.loads(text))[name], theirs)):
-            raise _changed_field(cls, name, own, theirs)
+        if not (_is_changed(own, theirs) and _is_changed(read(copy_written())[name], theirs)):
+            continue
+        cause = f"the constructor of {cls.__name__} runs again, and must leave its result as it is"
+        if is_json:
+            change = f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}"
+            raise Mismatch(f"{change}; {cause}", f".{name}")
+        # Arrays are compared only approximately.
+        warn_sender(f"{cls.__name__}.{name} arrives with another value; {cause}")
     warn_of_unsent(value, arrived)
 
 
-def _check_with_copies(
-    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
-) -> None:
-    """Do the same for a dataclass with arrays, tables or files; large ones are copied only once for each class."""
-    from flowctl.portable.formats import snapshots, trial_copies  # their imports take time
-
-    if cls in _checked_when_large:
-        return
-    with trial_copies.trial_copy(written) as copy:
-        if copy is None:
-            return
-        given = read(copy.value)
-        before = snapshots.snapshot(given)
-        arrived = _construct(cls, given)
-        for name in before.keys() & field_names(cls):
-            own = getattr(value, name, None)
-            theirs = getattr(arrived, name, None)
-            after = snapshots.snapshot(theirs)
-            if any(differences(before[name], after)) and any(
-                differences(snapshots.snapshot(own), after)
-            ):
-                raise _changed_field(cls, name, own, theirs)
-        warn_of_unsent(value, arrived)
-    if copy.is_large:
-        _checked_when_large.add(cls)
+def _is_changed(own: Any, theirs: Any) -> bool:
+    """Return whether values differ by more than the rounding of a repeated computation."""
+    pairs = ((found.sent, found.arrived) for found in differences(own, theirs))
+    return not all(
+        isinstance(one, float)
+        and isinstance(other, float)
+        and math.isclose(one, other, rel_tol=1e-12)
+        for one, other in pairs
+    )
 
 
-def _changed_field(cls: Any, name: str, own: Any, theirs: Any) -> Mismatch:
-    return Mismatch(
-        f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}; the constructor of "
-        f"{cls.__name__} runs again, and must leave its result as it is",
-        f".{name}",
+def _is_in_file(value: Any) -> bool:
+    """Return whether a constructor would get the file of the sender, which it might change or use up."""
+    from flowctl.portable.formats.value_formats import type_name  # its imports take time
+
+    return type_name(type(value)) in ("file", "open file") or type(value).__name__ == "memmap"
+
+
+def _warn_of_generated(cls: Any) -> None:
+    """Warn of the fields that each construction generates anew, where no construction can be tried."""
+    for field in dataclasses.fields(cls):
+        if not field.init and field.compare and field.default_factory is not dataclasses.MISSING:
+            _warn_of_field(cls, field.name)
+
+
+def _warn_of_field(cls: Any, name: str) -> None:
+    warn_sender(
+        f"{cls.__name__}.{name} has init=False, so it is not sent and arrives with "
+        "another value; remove init=False, or add compare=False if that is intended"
     )
 
 
@@ -241,10 +248,7 @@ def warn_of_unsent(value: Any, arrived: Any) -> None:
         if field.init or not field.compare:
             continue
         if any(differences(getattr(value, field.name, None), getattr(arrived, field.name, None))):
-            warn_sender(
-                f"{type(arrived).__name__}.{field.name} has init=False, so it is not sent and arrives with "
-                "another value; remove init=False, or add compare=False if that is intended"
-            )
+            _warn_of_field(type(arrived), field.name)
     _warn_of_attributes(value, arrived)
 
 

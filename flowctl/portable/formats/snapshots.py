@@ -36,12 +36,6 @@ class Snapshot:
         os.link(file.name, self._source)
         weakref.finalize(self, _remove, self._source, os.getpid())
 
-    def __eq__(self, other: object) -> bool:
-        return self is other  # equal values share one snapshot
-
-    def __hash__(self) -> int:
-        return id(self)
-
     def write(self, file: IO[bytes]) -> dict[str, Any]:
         """Write it as its format has, and return the same facts."""
         with open_source(self._source) as content:
