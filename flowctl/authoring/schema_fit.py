@@ -8,8 +8,8 @@ from typing import Any
 from flowctl.model.networks.naming import nearest
 
 _JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
-_DEEPEST = 12
-"""Levels that are compared; a type may contain itself."""
+_Reasons = dict[tuple[int, int], str]
+"""By the identities of two schemas. A type may contain itself, so a pair fits while it is compared."""
 
 
 class Schema:
@@ -50,17 +50,18 @@ class Schema:
         return " or ".join(sorted({kind for member in self.members() for kind in member.types}))
 
 
-def misfit(given: Schema, expected: Schema, depth: int = 0) -> str:
+def misfit(given: Schema, expected: Schema, known: _Reasons | None = None) -> str:
     """Return why some values of a schema do not fit another one; empty if all may fit.
 
     >>> misfit(Schema({"type": "string"}), Schema({"type": "integer"}))
     'expected integer, got string'
     """
-    for member in given.members() if depth < _DEEPEST else ():
+    known = {} if known is None else known
+    for member in given.members():
         candidates = [other for other in expected.members() if _may_share_type(member, other)]
         if not candidates:
             return f"expected {expected}, got {member}"
-        reasons = [next(_inner_misfits(member, other, depth + 1), "") for other in candidates]
+        reasons = [_inner_misfit(member, other, known) for other in candidates]
         if all(reasons):
             return reasons[0]
     return ""
@@ -71,16 +72,26 @@ def _may_share_type(given: Schema, expected: Schema) -> bool:
     return not (given.types and expected.types) or not given.types.isdisjoint(accepted)
 
 
-def _inner_misfits(given: Schema, expected: Schema, depth: int) -> Iterator[str]:
+def _inner_misfit(given: Schema, expected: Schema, known: _Reasons) -> str:
+    if not (given.keys and expected.keys):
+        return ""
+    pair = id(given.keys), id(expected.keys)
+    if pair not in known:
+        known[pair] = ""
+        known[pair] = next(_inner_misfits(given, expected, known), "")
+    return known[pair]
+
+
+def _inner_misfits(given: Schema, expected: Schema, known: _Reasons) -> Iterator[str]:
     if "items" in given.keys and "items" in expected.keys:
         items = given.inner(given.keys["items"]), expected.inner(expected.keys["items"])
-        if reason := misfit(*items, depth):
+        if reason := misfit(*items, known):
             yield f"in its items: {reason}"
     if given.fields and expected.fields:
-        yield from _field_misfits(given, expected, depth)
+        yield from _field_misfits(given, expected, known)
 
 
-def _field_misfits(given: Schema, expected: Schema, depth: int) -> Iterator[str]:
+def _field_misfits(given: Schema, expected: Schema, known: _Reasons) -> Iterator[str]:
     for name in expected.keys.get("required", ()):
         if name not in given.fields and given.keys.get("additionalProperties") is not True:
             yield f'the field "{name}" is missing'
@@ -88,7 +99,7 @@ def _field_misfits(given: Schema, expected: Schema, depth: int) -> Iterator[str]
         if name not in expected.fields:
             if expected.keys.get("additionalProperties") is False:
                 yield f'the field "{name}" is unknown'
-        elif reason := misfit(given.inner(keys), expected.inner(expected.fields[name]), depth):
+        elif reason := misfit(given.inner(keys), expected.inner(expected.fields[name]), known):
             yield f'in the field "{name}": {reason}'
 
 
