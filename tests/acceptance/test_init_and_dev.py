@@ -152,7 +152,13 @@ def test_each_start_of_dev_reads_its_secrets_again(tmp_path: Path) -> None:
     env = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
     env |= {"FLOWCTL_HOME": str(tmp_path / "home")}
     call = [*FLOWCTL, "--context", "shop-dev", "call", "pay.length"]
-    for key, length in ("first key", 9), ("the second key", 14), ("", 14):
+    set_by_hand = [*FLOWCTL, "--context", "shop-dev", "secret", "set", "shop/key"]
+    for key, length, warning in (
+        ("first key", 9, ""),
+        ("the second key", 14, ""),
+        ("", 14, 'KEY is not set, so secret "key" keeps its earlier value'),
+        ("the second key", 11, 'secret "key" keeps the value that was set for it'),
+    ):
         with log.open("w") as output:
             dev = subprocess.Popen(
                 [*FLOWCTL, "dev", "flow.yaml"],
@@ -164,7 +170,9 @@ def test_each_start_of_dev_reads_its_secrets_again(tmp_path: Path) -> None:
         try:
             until(lambda: "is ready" in log.read_text(), "dev is ready")
             assert int(subprocess.check_output(call, env=env)) == length
+            assert warning in log.read_text()
+            if not key:
+                subprocess.run(set_by_hand, env=env, input=b"set by hand", check=True)
         finally:
             dev.send_signal(signal.SIGHUP)
             dev.wait(120)
-    assert 'KEY is not set, so secret "key" keeps its earlier value' in log.read_text()

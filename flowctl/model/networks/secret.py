@@ -44,7 +44,8 @@ class Secret(Struct, frozen=True, kw_only=True):
     updated_by: str
     updated_at: datetime
     fingerprint: str = ""
-    """For the values of an `env_file`: a salted, slow hash, by which plans recognise changes."""
+    """For the values of an `env_file`: a salted, slow hash, by which plans recognise changes.
+    A private instance marks the values that it has taken from variables."""
 
 
 class SecretKey(Struct, frozen=True, kw_only=True):

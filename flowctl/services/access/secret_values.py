@@ -31,6 +31,9 @@ from flowctl.text.formatting import first_of, plural
 NEW_KEY = "flowctl secret new-key"
 REENCRYPT = "flowctl secret reencrypt"
 
+_OF_VARIABLE = "variable"
+"""The fingerprint of a secret that a private instance has taken from a variable."""
+
 
 def set_value(
     control: Control, address: str, value: str, fingerprint: str = ""
@@ -235,21 +238,30 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
 
 
 def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> list[str]:
-    """Replace what an earlier session has provided; return a warning for each secret that keeps its value.
+    """Replace what an earlier session has provided; return warnings of the secrets that may not be meant.
 
     Raises:
         InvalidInput: a variable has a value that a secret cannot have.
     """
     variables, warnings = _variables(spec), []
-    known = {secret.name for secret in control.store.secrets.list_secrets(spec.name)}
-    for name in sorted(variables.keys() & known):
-        if value := environ.get(variables[name]):
-            _set_from_variable(control, f"{spec.name}/{name}", variables[name], value)
-        else:
-            warnings.append(
-                f'{variables[name]} is not set, so secret "{name}" keeps its earlier value'
-            )
-    return warnings
+    stored = {item.name: item for item in control.store.secrets.list_secrets(spec.name)}
+    provided = []
+    for name, variable in sorted(variables.items()):
+        value = environ.get(variable)
+        if name in stored and stored[name].fingerprint != _OF_VARIABLE:
+            if value:
+                warnings.append(
+                    f'secret "{name}" keeps the value that was set for it, not {variable}'
+                )
+        elif value:
+            provided.append(variable)
+            if name in stored:
+                _set_from_variable(control, f"{spec.name}/{name}", variable, value)
+        elif name in stored:
+            warnings.append(f'{variable} is not set, so secret "{name}" keeps its earlier value')
+    shared = sorted({variable for variable in provided if provided.count(variable) > 1})
+    remedy = "give them their own values with `flowctl secret set`"
+    return [*warnings, *(f"several secrets get the value of {name}; {remedy}" for name in shared)]
 
 
 def _variables(spec: NetworkSpec) -> dict[str, str]:
@@ -264,7 +276,7 @@ def _variables(spec: NetworkSpec) -> dict[str, str]:
 
 def _set_from_variable(control: Control, address: str, variable: str, value: str) -> None:
     try:
-        set_value(control, address, value)
+        set_value(control, address, value, _OF_VARIABLE)
     except InvalidInput as error:
         message = f"environment variable {variable}: {error.message}"
         raise InvalidInput(message, remedy=error.remedy) from error
