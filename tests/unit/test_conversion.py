@@ -502,6 +502,38 @@ def test_the_constructor_of_a_dataclass_is_tried_on_a_copy_of_its_array():
     assert scaled.pixels.tolist() == [1, 1, 1]
 
 
+CHANGES = {
+    "price": lambda frame: frame.assign(price=frame.price * 1.25),
+    "labels": lambda frame: frame.add_prefix("f_"),
+    "index": lambda frame: frame.set_axis(frame.index + 1),
+    "cells": lambda frame: frame.words.iloc[0].append("end") or frame,
+}
+
+
+@dataclass
+class Report:
+    frame: pd.DataFrame
+    change: str
+
+    def __post_init__(self):
+        self.frame = CHANGES[self.change](self.frame)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_table_that_its_constructor_changes_again_is_reported(change):
+    columns = {
+        "price": [80.0],
+        "count": pd.array([None], "Int64"),
+        "at": [10**18],
+        "words": [["a"]],
+    }
+    report = Report(pd.DataFrame(columns), change)
+    before = report.frame.to_json()
+    with pytest.warns(UserWarning, match="the constructor of Report runs again"):
+        converter(Report).dump(report)
+    assert report.frame.to_json() == before
+
+
 @dataclass
 class Direction:
     vector: np.ndarray

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import math
 from collections.abc import Iterator
 from datetime import datetime, timezone
 from functools import lru_cache
@@ -166,19 +167,37 @@ def is_equal(sent: Any, arrived: Any) -> bool:
 def _have_same_cells(sent: Any, arrived: Any) -> bool:
     """Return whether arrays or tables are equal, apart from rounding; those that cannot be compared are."""
     try:
-        if hasattr(sent, "equals") and sent.equals(arrived):
-            return True
-        numpy = import_module("numpy")
-        own, theirs = numpy.asarray(sent), numpy.asarray(arrived)
-        if own.shape != theirs.shape:
-            return False
-        if own.dtype.kind not in "fc":
-            return bool(numpy.array_equal(own, theirs, equal_nan=own.dtype.kind in "mM"))
-        largest = numpy.abs(own[numpy.isfinite(own)]).max(initial=0)
-        rounding = _ROUNDINGS * numpy.finfo(own.dtype).eps * largest
-        return bool(numpy.allclose(own, theirs, rtol=0, atol=rounding, equal_nan=True))
-    except (ImportError, TypeError, ValueError, RuntimeError):
+        if not hasattr(sent, "equals"):
+            return _are_equal_arrays(sent, arrived)
+        return bool(sent.equals(arrived)) or _are_rounded(sent, arrived)
+    except (AttributeError, ImportError, TypeError, ValueError, RuntimeError):
         return True
+
+
+def _are_rounded(sent: Any, arrived: Any) -> bool:
+    """Return whether unequal tables or columns differ only by the rounding of floats; others than those of pandas never do."""
+    if not hasattr(sent, "iloc") or not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes)):
+        return False
+    if sent.ndim == 2:
+        columns = range(sent.shape[1])
+        return all(_have_same_cells(sent.iloc[:, n], arrived.iloc[:, n]) for n in columns)
+    if not sent.dtype.kind == arrived.dtype.kind == "f":
+        return False
+    kind = f"f{sent.dtype.itemsize}"
+    return _are_equal_arrays(*(own.to_numpy(kind, na_value=math.nan) for own in (sent, arrived)))
+
+
+def _are_equal_arrays(own: Any, theirs: Any) -> bool:
+    numpy = import_module("numpy")
+    if own.shape != theirs.shape or own.dtype.names != theirs.dtype.names:
+        return False
+    if own.dtype.names:
+        return all(_are_equal_arrays(own[name], theirs[name]) for name in own.dtype.names)
+    if own.dtype.kind not in "fc":
+        return bool(numpy.array_equal(own, theirs, equal_nan=own.dtype.kind in "mM"))
+    largest = numpy.abs(own[numpy.isfinite(own)]).max(initial=0)
+    rounding = _ROUNDINGS * numpy.finfo(own.dtype).eps * largest
+    return bool(numpy.allclose(own, theirs, rtol=0, atol=rounding, equal_nan=True))
 
 
 def _are_opaque(sent: Any, arrived: Any) -> bool:

@@ -10,7 +10,6 @@ import reprlib
 import sys
 import typing
 from collections.abc import Collection
-from copy import deepcopy
 from functools import cached_property, partial
 from typing import Any, Callable
 
@@ -186,15 +185,16 @@ def _check_construction(
     value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
 ) -> None:
     """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
+    copy_written: Callable[[], Any] | None
     try:
         copy_written = partial(json.loads, json.dumps(written))
         is_json = True
     except TypeError:
-        if any(_is_in_file(part) for _, part in leaves(written)):
-            _warn_of_generated(cls)
-            return
-        copy_written = partial(deepcopy, written)
+        copy_written = _copier(written)
         is_json = False
+    if copy_written is None:
+        _warn_of_generated(cls)
+        return
     arrived = _construct(cls, read(copy_written()))
     for name in (field.name for field in dataclasses.fields(cls) if field.init):
         own = getattr(value, name, None)
@@ -208,6 +208,18 @@ def _check_construction(
         # Arrays are compared only approximately.
         warn_sender(f"{cls.__name__}.{name} arrives with another value; {cause}")
     warn_of_unsent(value, arrived)
+
+
+def _copier(written: dict[str, Any]) -> Callable[[], Any] | None:
+    """Return a function that copies fields with arrays and tables; None if they have no independent copy."""
+    import pickle  # `deepcopy` of a table shares the lists in its cells
+
+    if any(_is_in_file(part) for _, part in leaves(written)):
+        return None
+    try:
+        return partial(pickle.loads, pickle.dumps(written))
+    except (pickle.PicklingError, AttributeError, TypeError):
+        return None
 
 
 def _is_changed(own: Any, theirs: Any) -> bool:
