@@ -22,8 +22,12 @@ class FileCopy(_LocalPath):
     Use it as a value, `shrink.send(FileCopy("photo.tiff"))`, or as the annotation of a task.
     """
 
+
+class LaterFileCopy(FileCopy):
+    """An argument that is sent only later."""
+
     fingerprint: tuple[int, ...] = ()
-    """That of the file when it became an argument, if it is sent only later."""
+    """That of the file when it became an argument."""
 
 
 def fingerprint(path: Path) -> tuple[int, ...]:

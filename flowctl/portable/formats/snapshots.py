@@ -13,7 +13,7 @@ import weakref
 from contextlib import suppress
 from typing import IO, Any
 
-from flowctl.portable.formats.file_copies import FileCopy, fingerprint
+from flowctl.portable.formats.file_copies import FileCopy, LaterFileCopy, fingerprint
 from flowctl.portable.formats.value_formats import FORMATS, open_source, type_name
 
 _SCALARS = (str, int, float, bool, bytes, type(None))
@@ -75,9 +75,9 @@ def snapshot(value: Any) -> Any:
 
 
 def _kept_object(value: Any) -> Any:
-    if isinstance(value, FileCopy):
-        marked = FileCopy(value)
-        marked.fingerprint = value.fingerprint or fingerprint(value)
+    if isinstance(value, FileCopy) and not isinstance(value, LaterFileCopy):
+        marked = LaterFileCopy(value)
+        marked.fingerprint = fingerprint(value)
         return marked
     kind = type_name(type(value))
     if kind == "bytes":

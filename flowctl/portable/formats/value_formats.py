@@ -17,7 +17,12 @@ from importlib import import_module
 from pathlib import Path
 from typing import IO, Any, Callable, Dict, NamedTuple, Union
 
-from flowctl.portable.formats.file_copies import FileCopy, fingerprint, is_file_of_call
+from flowctl.portable.formats.file_copies import (
+    FileCopy,
+    LaterFileCopy,
+    fingerprint,
+    is_file_of_call,
+)
 from flowctl.portable.formats.sender_warnings import warn_sender
 
 _Facts = Dict[str, Any]
@@ -84,7 +89,11 @@ def _write_path(path: Path, file: IO[bytes]) -> _Facts:
         raise ValueError(
             f"{path} is not a file, so its content cannot be sent; str(path) sends its name"
         )
-    if isinstance(path, FileCopy) and path.fingerprint and path.fingerprint != fingerprint(path):
+    if (
+        isinstance(path, LaterFileCopy)
+        and path.fingerprint
+        and path.fingerprint != fingerprint(path)
+    ):
         raise ValueError(
             f"{path} has changed since it was given to s(), map() or send_many(), which read it only "
             "when all calls are sent; write each value to its own file"
