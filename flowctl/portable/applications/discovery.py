@@ -19,6 +19,7 @@ from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
 from flowctl.portable.applications.path_settings import path_settings, relative_settings
+from flowctl.portable.applications.value_digests import digest_of
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
@@ -65,6 +66,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
     report["variables"] = sorted(variables)
+    report["environment"] = {name: digest_of(value) for name, value in os.environ.items()}
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report["interpreter"] = sys.executable

@@ -43,6 +43,17 @@ class CopyDifferences:
         """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
         return self._inside({*self._report.opened} - {*self._uploaded} - {*replaced})
 
+    def lacking_beside(self) -> list[str]:
+        """Return the files outside of the project that the import reads by a path relative to it."""
+        report = self._report
+        paths = {Path(report.path_settings[name]) for name in report.relative_settings}
+        return sorted(
+            printable(os.path.relpath(path, self._root))
+            for path in paths
+            if str(path) in report.opened and not path.is_relative_to(self._root)
+            if not _DOTENV.fullmatch(path.name)
+        )
+
     def configuration(self) -> str:
         """Return a phrase about the configuration that a copy would lack; empty if there is none."""
         files = [

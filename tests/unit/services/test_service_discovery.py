@@ -149,6 +149,31 @@ def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
     assert any("do not get: " in warning and "R" in warning for warning in found.warnings)
 
 
+LOADING = """
+import os, pathlib
+def read(name): return dict(line.split("=") for line in open(name).read().split())
+os.environ.update(read(".env.production") | read(".env.local"))
+bucket = read("shared.env")["BUCKET"]
+SITE_FILE = pathlib.Path(__file__).parent.parent / "site.ini"
+SITE_FILE.read_text()
+"""
+
+
+def test_settings_that_uploaded_tasks_would_get_otherwise_are_named(project: Path) -> None:
+    files = {".env.local": "MAIL=a\nSAME=a", ".env.production": "MAIL=b", "shared.env": "BUCKET=c"}
+    recipe = "network: n\nsource: {project: ., celery: tasks}"
+    write(
+        project,
+        files | {".gitignore": "*.env\n.env*", "tasks.py": SMALL + LOADING, "r.yaml": recipe},
+    )
+    (project.parent / "site.ini").touch()
+    (found,) = python_flows.read("r.yaml")
+    warnings = "\n".join(found.warnings)
+    assert "tasks get other values of MAIL than" in warnings
+    assert "tasks get shared.env only as variables" in warnings
+    assert "reads files that are not uploaded: ../site.ini" in warnings
+
+
 @pytest.mark.slow
 def test_a_django_project_keeps_its_sqlite_database(project: Path, several_hosts: Control) -> None:
     settings = "INSTALLED_APPS = ['polls']\nDATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db.sqlite3'}}"
