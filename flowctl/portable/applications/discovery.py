@@ -19,7 +19,6 @@ from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
 from flowctl.portable.applications.path_settings import path_settings, relative_settings
-from flowctl.portable.applications.value_digests import digest_of
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
@@ -64,15 +63,26 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
         report.update(_failure(error))
     signal.alarm(0)
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
-    report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
+    report["opened"] = _opened_files(opened)
     report["variables"] = sorted(variables)
-    report["environment"] = {name: digest_of(value) for name, value in os.environ.items()}
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report["interpreter"] = sys.executable
     with open(report_file, "w", encoding="utf-8", errors="replace") as stream:
         json.dump(report, stream, ensure_ascii=False)
     os._exit(0)  # modules may have started threads
+
+
+def _opened_files(opened: set[str]) -> list[str]:
+    """Return the files that were read. A link out of the project keeps its own path, also that of a module."""
+    here = [os.getcwd()]
+
+    def leads_outside(file: str) -> bool:
+        return _is_within(file, here) and not _is_within(os.path.realpath(file), here)
+
+    files = [os.path.abspath(file) for file in [*opened] if os.path.isfile(file)]
+    linked = [file for file in [*files, *_module_files().values()] if leads_outside(file)]
+    return [*linked, *(os.path.realpath(file) for file in files if file not in linked)]
 
 
 def _add_loaded_network(description: dict[str, Any], before: dict[str, str]) -> None:

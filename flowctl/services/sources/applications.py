@@ -21,12 +21,7 @@ from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
-from flowctl.services.sources import (
-    dotenv_differences,
-    env_files,
-    installed_versions,
-    shell_variables,
-)
+from flowctl.services.sources import env_files, installed_versions, shell_variables
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences
@@ -96,21 +91,14 @@ class Discovery:
             passed = self._inherited(spec, shell, looked_up, hosts)
         else:
             passed = self._passed(spec, shell, looked_up)
-        if not (is_in_place or spec.env_file):
-            self.warnings += dotenv_differences.warnings(copy.dotenv_files(), passed, report)
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
+        self.warnings += map(printable, report.description.warnings)
+        processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
         local_reason = "" if is_in_place else copy.fatal()
-        return self._described(source, report.description, keys, local_reason)
-
-    def _described(
-        self, source: Source, found: Description, keys: dict[str, Any], local_reason: str
-    ) -> Application:
-        self.warnings += map(printable, found.warnings)
-        processors = _processors(found, min(self._cores, MOST_BY_CORES))
-        applied = partial(self._applied_processors, source, found)
-        warn = self.warnings.append
-        return Application(processors, keys, warn, local_reason, found.entries, applied)
+        entries = report.description.entries
+        applied = partial(self._applied_processors, source, report.description)
+        return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
 
     def _network(self, source: Source, found: Description) -> NetworkChoice:
         """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""
@@ -220,9 +208,16 @@ class Discovery:
     ) -> dict[str, Any]:
         """Return the keys with which tasks run in an uploaded copy, and report what that lacks or loses."""
         known = {os.path.realpath(file.path) for file in spec.env_file}
+        known |= {file.path for file in spec.env_file}  # it may be a link
         dotenv = [] if known else copy.dotenv_files()
         lacking = [*copy.lacking({*dotenv, *known}), *copy.lacking_beside()]
         self._warn_of_copy(spec.source, lacking, copy.path_settings())
+        if names := [printable(Path(file).name) for file in copy.dotenv_files()]:
+            self.warnings.append(
+                f"tasks do not get {first_of(names, 20)} as files, only the variables of `env_file`, where later "
+                "files and the shell override earlier ones; check that the application needs no other order, "
+                "and reads them from os.environ"
+            )
         files = [
             {"path": file, "secret": f"env-file-{number}".removesuffix("-1")}
             for number, file in enumerate(dotenv, 1)

@@ -44,15 +44,14 @@ class CopyDifferences:
         return self._inside({*self._report.opened} - {*self._uploaded} - {*replaced})
 
     def lacking_beside(self) -> list[str]:
-        """Return the files outside of the project that the import reads by a path relative to it."""
-        report = self._report
-        paths = {Path(report.path_settings[name]) for name in report.relative_settings}
-        return sorted(
+        """Return the files that the import reads outside of the project, but in a folder around it."""
+        top = Path(*self._root.parts[:2])
+        return [
             printable(os.path.relpath(path, self._root))
-            for path in paths
-            if str(path) in report.opened and not path.is_relative_to(self._root)
-            if not _DOTENV.fullmatch(path.name)
-        )
+            for path in map(Path, self._report.configuration)
+            if path.is_relative_to(top) and not path.is_relative_to(self._root)
+            if path.suffix != ".py" and not _DOTENV.fullmatch(path.name)
+        ]
 
     def configuration(self) -> str:
         """Return a phrase about the configuration that a copy would lack; empty if there is none."""

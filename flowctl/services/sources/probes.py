@@ -56,8 +56,6 @@ class Report(Struct, frozen=True, kw_only=True):
     """What PYTHONPATH and the user's own packages add to its import path; executors get neither."""
     variables: list[str] = []
     """The environment variables that were looked up, set or not."""
-    environment: dict[str, str] = {}
-    """The digest of each variable after the import."""
     modules: list[str] = []
     distributions: list[str] = []
     """The installed packages that the code of the project imports itself."""

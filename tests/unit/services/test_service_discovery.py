@@ -150,28 +150,22 @@ def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
 
 
 LOADING = """
-import os, pathlib
-def read(name): return dict(line.split("=") for line in open(name).read().split())
-os.environ.update(read(".env.production") | read(".env.local"))
-bucket = read("shared.env")["BUCKET"]
-SITE_FILE = pathlib.Path(__file__).parent.parent / "site.ini"
-SITE_FILE.read_text()
+import local_settings
+open(".env").read()
+open("../site.ini").read()
 """
 
 
-def test_settings_that_uploaded_tasks_would_get_otherwise_are_named(project: Path) -> None:
-    files = {".env.local": "MAIL=a\nSAME=a", ".env.production": "MAIL=b", "shared.env": "BUCKET=c"}
+def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> None:
     recipe = "network: n\nsource: {project: ., celery: tasks}"
-    write(
-        project,
-        files | {".gitignore": "*.env\n.env*", "tasks.py": SMALL + LOADING, "r.yaml": recipe},
-    )
-    (project.parent / "site.ini").touch()
+    write(project, {".gitignore": ".env\nlocal_*", "tasks.py": SMALL + LOADING, "r.yaml": recipe})
+    write(project.parent, {"site.ini": "", "production": "MAIL=a", "shared.py": ""})
+    (project / ".env").symlink_to("../production")
+    (project / "local_settings.py").symlink_to("../shared.py")
     (found,) = python_flows.read("r.yaml")
     warnings = "\n".join(found.warnings)
-    assert "tasks get other values of MAIL than" in warnings
-    assert "tasks get shared.env only as variables" in warnings
-    assert "reads files that are not uploaded: ../site.ini" in warnings
+    assert "tasks do not get .env as files" in warnings
+    assert "reads files that are not uploaded: local_settings.py, ../site.ini" in warnings
 
 
 @pytest.mark.slow
