@@ -56,6 +56,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
             report.update(
                 databases=list(_sqlite_files()),
                 outer_code=_outer_code(installed),
+                added_code=_added_code(installed),
                 distributions=list(_distributions(imported)),
                 versions=_versions(),
             )
@@ -74,15 +75,16 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
 
 
 def _opened_files(opened: set[str]) -> list[str]:
-    """Return the files that were read. A link out of the project keeps its own path, also that of a module."""
+    """Return the real paths of the files that were read, and the links by which files and modules were reached."""
     here = [os.getcwd()]
 
-    def leads_outside(file: str) -> bool:
-        return _is_within(file, here) and not _is_within(os.path.realpath(file), here)
+    def is_link(file: str) -> bool:
+        leads_outside = not _is_within(os.path.realpath(file), here)
+        return _is_within(file, here) and (os.path.islink(file) or leads_outside)
 
     files = [os.path.abspath(file) for file in [*opened] if os.path.isfile(file)]
-    linked = [file for file in [*files, *_module_files().values()] if leads_outside(file)]
-    return [*linked, *(os.path.realpath(file) for file in files if file not in linked)]
+    links = filter(is_link, [*files, *_module_files().values()])
+    return [*map(os.path.realpath, files), *links]
 
 
 def _add_loaded_network(description: dict[str, Any], before: dict[str, str]) -> None:
@@ -203,6 +205,15 @@ def _configuration(opened: set[str]) -> list[str]:
         if not file.startswith(skipped) and not file.endswith(".pyc")
         if not (file.endswith(".py") and _is_within(file, [os.getcwd()]))
         if not re.search(r"/(?:site-packages|dist-packages|\.git|[^/]+\.egg-info)/", file)
+    )
+
+
+def _added_code(import_path: list[str]) -> list[str]:
+    """Return the modules from the folders that the import has added to the import path."""
+    added = [os.path.abspath(folder) for folder in sys.path if folder not in import_path]
+    files = (file for file in _module_files().values() if _is_within(file, added))
+    return sorted(
+        file for file in files if not _is_within(file, [os.getcwd(), *filter(None, import_path)])
     )
 
 

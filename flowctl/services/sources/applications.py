@@ -208,7 +208,6 @@ class Discovery:
     ) -> dict[str, Any]:
         """Return the keys with which tasks run in an uploaded copy, and report what that lacks or loses."""
         known = {os.path.realpath(file.path) for file in spec.env_file}
-        known |= {file.path for file in spec.env_file}  # it may be a link
         dotenv = [] if known else copy.dotenv_files()
         lacking = [*copy.lacking({*dotenv, *known}), *copy.lacking_beside()]
         self._warn_of_copy(spec.source, lacking, copy.path_settings())

@@ -37,20 +37,25 @@ class CopyDifferences:
     def dotenv_files(self) -> list[str]:
         """Return the absolute paths of the files of variables that the import reads, and a copy lacks."""
         left_out = sorted({*self._report.opened} - {*self._uploaded})
-        return [file for file in left_out if _DOTENV.fullmatch(Path(file).name)]
+        found = [file for file in left_out if _DOTENV.fullmatch(Path(file).name)]
+        links = {file for file in found if os.path.realpath(file) != file}
+        return [file for file in found if not (file in links and os.path.realpath(file) in found)]
 
     def lacking(self, replaced: Collection[str]) -> list[str]:
         """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
-        return self._inside({*self._report.opened} - {*self._uploaded} - {*replaced})
+        targets = {*map(os.path.realpath, replaced)}
+        left_out = {*self._report.opened} - {*self._uploaded}
+        return self._inside(file for file in left_out if os.path.realpath(file) not in targets)
 
     def lacking_beside(self) -> list[str]:
         """Return the files that the import reads outside of the project, but in a folder around it."""
         top = Path(*self._root.parts[:2])
+        added_code = self._report.added_code
         return [
             printable(os.path.relpath(path, self._root))
-            for path in map(Path, self._report.configuration)
+            for path in map(Path, [*self._report.configuration, *added_code])
             if path.is_relative_to(top) and not path.is_relative_to(self._root)
-            if path.suffix != ".py" and not _DOTENV.fullmatch(path.name)
+            if not _DOTENV.fullmatch(path.name)
         ]
 
     def configuration(self) -> str:

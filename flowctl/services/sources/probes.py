@@ -72,6 +72,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """The files that were read, and are neither code nor part of a package or of the system."""
     outer_code: list[str] = []
     """The folders and files outside of the directory from which it imports, except for the standard library."""
+    added_code: list[str] = []
+    """The modules from folders that the application has added to its import path."""
     refusal: str = ""
     error: str = ""
     frames: list[tuple[str, int | None]] = []

@@ -153,19 +153,40 @@ LOADING = """
 import local_settings
 open(".env").read()
 open("../site.ini").read()
+import sys
+sys.path.append("../conf")
+import overrides
 """
 
 
 def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> None:
     recipe = "network: n\nsource: {project: ., celery: tasks}"
     write(project, {".gitignore": ".env\nlocal_*", "tasks.py": SMALL + LOADING, "r.yaml": recipe})
-    write(project.parent, {"site.ini": "", "production": "MAIL=a", "shared.py": ""})
+    write(
+        project.parent,
+        {"site.ini": "", "production": "MAIL=a", "shared.py": "", "conf/overrides.py": ""},
+    )
     (project / ".env").symlink_to("../production")
     (project / "local_settings.py").symlink_to("../shared.py")
     (found,) = python_flows.read("r.yaml")
     warnings = "\n".join(found.warnings)
     assert "tasks do not get .env as files" in warnings
-    assert "reads files that are not uploaded: local_settings.py, ../site.ini" in warnings
+    assert (
+        "reads files that are not uploaded: local_settings.py, ../site.ini, ../conf/overrides.py"
+        in warnings
+    )
+
+
+@pytest.mark.parametrize("ignored", ["/.env", "conf/.env", ".env"], ids=["link", "target", "both"])
+def test_a_linked_file_of_variables_is_stored_once(project: Path, ignored: str) -> None:
+    recipe = "network: n\nsource: {project: ., celery: tasks}"
+    code = SMALL + "\nopen('.env').read()"
+    write(project, {".gitignore": ignored, "tasks.py": code, "r.yaml": recipe, "conf/.env": "A=1"})
+    (project / ".env").symlink_to("conf/.env")
+    (found,) = python_flows.read("r.yaml")
+    files = [file.path for file in found.spec.processors[0].env_file if file.path]
+    assert [Path(file).read_text() for file in files] == ["A=1"]
+    assert not any("are not uploaded" in warning for warning in found.warnings)
 
 
 @pytest.mark.slow
