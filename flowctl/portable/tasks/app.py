@@ -24,7 +24,7 @@ from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
 from flowctl.portable.tasks.compositions import Composable, Composition, refuse_text
 from flowctl.portable.tasks.hooks import Hooks
 from flowctl.portable.tasks.signatures import Signature
-from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, Step, as_given
+from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, Step, kept_arguments
 from flowctl.portable.tasks.tags import add_tags
 
 if TYPE_CHECKING:
@@ -209,11 +209,11 @@ class Sender(Composable[P, R]):
             raise TypeError(f"{self._task.name}(): a step cannot have options such as `{name}`")
         if "debounce" in self._task.recipe_keys:
             warnings.warn(f"{self._task.name}(): {NOT_DEBOUNCED}", stacklevel=3)
-        return Composition(Step(self._task, as_given(arguments), content_type), *self.outline)
+        return Composition(Step(self._task, kept_arguments(arguments), content_type), *self.outline)
 
     def _later_request(self, value: Any) -> sending.Request:
         request = self._request((value,), {})
-        return request._replace(arguments=as_given(request.arguments))
+        return request._replace(arguments=kept_arguments(request.arguments))
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task

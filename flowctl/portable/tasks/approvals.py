@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.tasks.compositions import Composable, Composition
-from flowctl.portable.tasks.steps import Step, as_given
+from flowctl.portable.tasks.steps import Step, kept_arguments
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -63,7 +63,7 @@ class Approval(_Base[T, R]):
     def s(self, value: T, /) -> Composition[R]:
         """Return the approval of this value, without requesting it."""
         try:
-            step = Step(self, as_given(self.converter.dump(value)), "application/json")
+            step = Step(self, kept_arguments(self.converter.dump(value)), "application/json")
         except Mismatch as error:
             raise TypeError(f"{self.name}: {error}") from None
         return Composition(step, *self.outline)

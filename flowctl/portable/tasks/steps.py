@@ -47,7 +47,7 @@ class Branches(NamedTuple):
 Part = Union[Step, Series, Branches]
 
 
-def as_given(arguments: Any) -> Any:
+def kept_arguments(arguments: Any) -> Any:
     """Return a snapshot of converted arguments that are sent only later."""
     from flowctl.portable.formats.snapshots import snapshot  # its imports take time
 
