@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import os
-import threading
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from typing import Generic, NamedTuple, TypeVar
@@ -54,6 +53,7 @@ class ApplicationCluster(ABC, Generic[App]):
         self._session: ClientSession | None = None
         self._applied: _Applied | None = None
         self._report_due = 0.0
+        """When the wait for reports ends; a process waits only once."""
 
     @abstractmethod
     def names(self, app: App) -> tuple[str, str]:
@@ -135,13 +135,16 @@ class ApplicationCluster(ABC, Generic[App]):
         named, title = self.names(app)
         if named or os.environ.get("FLOWCTL_NETWORK"):
             return
-        clock = self.session.control.clock
-        while _is_undecided(self._networks(), title, parent, task):
-            self._report_due = self._report_due or clock.monotonic() + _REPORT_TIMEOUT
+        if not _is_undecided(self._networks(), title, parent, task):
+            return
+        from flowctl.system.polling import poll  # few senders need it
+
+        now = self.session.control.clock.monotonic()
+        self._report_due = self._report_due or now + _REPORT_TIMEOUT
+        for _ in poll(_REPORT_PAUSE, timeout=self._report_due - now):
             self._applied = self._read(None)  # a report changes no revision
-            if clock.monotonic() >= self._report_due:
+            if not _is_undecided(self._applied.networks, title, parent, task):
                 return
-            threading.Event().wait(_REPORT_PAUSE)
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
         named, title = self.names(app)
