@@ -60,6 +60,11 @@ class Source(Struct, frozen=True, kw_only=True):
         return self.celery or self.django
 
     @property
+    def framework(self) -> str:
+        """The key that names its application."""
+        return "celery" if self.celery else "django"
+
+    @property
     def has_checkout(self) -> bool:
         """Whether agents copy the code into their cache; relative requirements start there."""
         return self.kind in (SourceKind.GIT, SourceKind.PROJECT)

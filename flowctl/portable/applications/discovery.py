@@ -18,7 +18,7 @@ from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
-from flowctl.portable.applications.path_settings import path_settings, relative_settings
+from flowctl.portable.applications.settings import setting_fields
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
@@ -32,8 +32,6 @@ TIME_LIMIT = 300
 """Seconds that an import may take."""
 _OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "/etc/ssl/")
 _OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd")
-_OF_SESSION = ("HOME", "PWD", "TMPDIR", "TMP", "TEMP")
-"""Variables that may name a folder around the project without being a setting."""
 
 
 def main(framework: str, target: str, report_file: str) -> NoReturn:
@@ -52,8 +50,10 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
             report["missing"] = framework
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
-            report.update(_paths(_given_paths(environ, variables), _configuration(opened)))
             report.update(
+                setting_fields(),
+                configuration=_configuration(opened),
+                own_import_path=_own_import_path(installed),
                 databases=list(_sqlite_files()),
                 outer_code=_outer_code(installed),
                 added_code=_added_code(installed),
@@ -66,6 +66,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
     report["variables"] = sorted(variables)
+    report["environ"] = dict(os.environ)
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report["interpreter"] = sys.executable
@@ -178,22 +179,6 @@ def _versions() -> dict[str, str]:
     return {str(item["Name"]): str(item["Version"]) for item in packages if "Name" in item}
 
 
-def _paths(given: list[str], configuration: list[str]) -> dict[str, Any]:
-    """Return the fields of the report about the paths in settings, and the files that the import has read."""
-    settings = path_settings(given)
-    return {
-        "path_settings": {name: os.path.realpath(path) for name, path in settings.items()},
-        "relative_settings": relative_settings(settings, configuration),
-        "configuration": configuration,
-    }
-
-
-def _given_paths(environ: dict[str, str], looked_up: set[str]) -> list[str]:
-    """Return the absolute paths that the application took from variables; a copy gets the same ones."""
-    values = (environ[name] for name in looked_up & environ.keys() if name not in _OF_SESSION)
-    return [value for value in values if os.path.isabs(value) and value.strip("/")]
-
-
 def _configuration(opened: set[str]) -> list[str]:
     """Return the files that were read, and are neither code nor part of a package or of the system."""
     temporary = os.environ.get(FILES_VARIABLE, "/dev")
@@ -206,6 +191,14 @@ def _configuration(opened: set[str]) -> list[str]:
         if not (file.endswith(".py") and _is_within(file, [os.getcwd()]))
         if not re.search(r"/(?:site-packages|dist-packages|\.git|[^/]+\.egg-info)/", file)
     )
+
+
+def _own_import_path(import_path: list[str]) -> list[str]:
+    """Return the import path without packages, and with the folders that editable installations find otherwise."""
+    tops = (file for name, file in _module_files().items() if "." not in name)
+    folders = {os.path.dirname(re.sub(r"/__init__\.py$", "", file)) for file in tops}
+    found = [*import_path, *sorted(folders - {*map(os.path.abspath, sys.path)})]
+    return [folder for folder in map(os.path.realpath, found) if "-packages" not in folder]
 
 
 def _added_code(import_path: list[str]) -> list[str]:

@@ -24,9 +24,10 @@ from flowctl.recipe.load.validate import from_values
 from flowctl.services.sources import env_files, installed_versions, shell_variables
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
-from flowctl.services.sources.copy_differences import CopyDifferences
+from flowctl.services.sources.copy_differences import CopyDifferences, source_line
 from flowctl.services.sources.probes import Description, Report, probe
 from flowctl.services.sources.project_files import file_statuses
+from flowctl.services.sources.upload_warnings import UploadWarnings
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
@@ -72,8 +73,7 @@ class Discovery:
         """
         source, given = spec.source, _given_variables(spec)
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
-        hidden = {*(shell if spec.env_file else ()), *filter(_is_of_flowctl, os.environ)}
-        environ = {name: value for name, value in os.environ.items() if name not in hidden} | given
+        environ = _inherited_by_import(shell if spec.env_file else ()) | given
         report = probe(source, environ, spec.interpreter)
         self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
@@ -91,14 +91,23 @@ class Discovery:
             passed = self._inherited(spec, shell, looked_up, hosts)
         else:
             passed = self._passed(spec, shell, looked_up)
+        if not is_in_place:
+            of_tasks = {name: environ[name] for name in passed} | given
+            self.warnings += UploadWarnings(spec, report, copy, of_tasks).find()
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
         self.warnings += map(printable, report.description.warnings)
         processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
         local_reason = "" if is_in_place else copy.fatal()
-        entries = report.description.entries
         applied = partial(self._applied_processors, source, report.description)
-        return Application(processors, keys, self.warnings.append, local_reason, entries, applied)
+        return Application(
+            processors,
+            keys,
+            self.warnings.append,
+            local_reason,
+            report.description.entries,
+            applied,
+        )
 
     def _network(self, source: Source, found: Description) -> NetworkChoice:
         """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""
@@ -206,17 +215,8 @@ class Discovery:
     def _for_copy(
         self, spec: ProcessorSpec, report: Report, copy: CopyDifferences
     ) -> dict[str, Any]:
-        """Return the keys with which tasks run in an uploaded copy, and report what that lacks or loses."""
-        known = {os.path.realpath(file.path) for file in spec.env_file}
-        dotenv = [] if known else copy.dotenv_files()
-        lacking = [*copy.lacking({*dotenv, *known}), *copy.lacking_beside()]
-        self._warn_of_copy(spec.source, lacking, copy.path_settings())
-        if names := [printable(Path(file).name) for file in copy.dotenv_files()]:
-            self.warnings.append(
-                f"tasks do not get {first_of(names, 20)} as files, only the variables of `env_file`, where later "
-                "files and the shell override earlier ones; check that the application needs no other order, "
-                "and reads them from os.environ"
-            )
+        """Return the keys with which tasks run in an uploaded copy."""
+        dotenv = copy.new_env_files(spec)
         files = [
             {"path": file, "secret": f"env-file-{number}".removesuffix("-1")}
             for number, file in enumerate(dotenv, 1)
@@ -224,21 +224,6 @@ class Discovery:
         keys = {"env_file": files, "env": _import_path(_inner_folders(spec.source))}
         parts = {} if spec.container.image else self._with_parts(spec, report)
         return keys | parts | {"python": report.python}  # agents may run on another version
-
-    def _warn_of_copy(self, source: Source, lacking: list[str], settings: list[str]) -> None:
-        in_place = f"or run in place, by a recipe with `{_source_line(source, 'path')}`"
-        if settings:
-            self.warnings.append(
-                f"these settings would point into a copy of the project: {first_of(settings, 20)}; "
-                "what tasks write there is seen by no other program, host or later version; "
-                f"use absolute paths outside of the project, {in_place}"
-            )
-        if lacking:
-            self.warnings.append(
-                f"{source.application} reads files that are not uploaded: {first_of(lacking, 20)}; "
-                "its tasks would run without them, such as with default settings; "
-                f"give their values in `env_file`, upload them, {in_place}"
-            )
 
     def _with_parts(self, spec: ProcessorSpec, report: Report) -> dict[str, Any]:
         """Return the source with the extras and groups that the import needs; a recipe only gets warnings."""
@@ -260,7 +245,14 @@ class Discovery:
         if not (parts and self._hosts_of):
             return {}
         inner = {"path": source.path} if source.path else {}
-        return {"source": {"project": source.project, **inner, **_named(source), **parts}}
+        return {
+            "source": {
+                "project": source.project,
+                **inner,
+                source.framework: source.application,
+                **parts,
+            }
+        }
 
 
 def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[str, Any]:
@@ -280,7 +272,7 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
         watched.update(report.outer_code)
     if hosts and hosts.pin:
         keys["host"] = hosts.pin
-    named = {"path": str(folder), **_named(source), "watch": sorted(watched)}
+    named = {"path": str(folder), source.framework: source.application, "watch": sorted(watched)}
     return keys | {"source": named, "env": _import_path(paths)}
 
 
@@ -298,13 +290,13 @@ def _in_place_sentence(source: Source, report: Report, hosts: Hosts, reason: str
         return f"{reason}, so {text}, and only on this host"
     others = f"not on {first_of(hosts.others)}" if hosts.others else "only on this host"
     return (
-        f"{text}, {others}; for all hosts, apply a recipe with `{_source_line(source, 'project')}`"
+        f"{text}, {others}; for all hosts, apply a recipe with `{source_line(source, 'project')}`"
     )
 
 
 def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
     """Refuse to run tasks in a directory of this machine, if they belong on other hosts."""
-    applied, upload = hosts.applied, _source_line(source, "project")
+    applied, upload = hosts.applied, source_line(source, "project")
     if applied is None:
         if hosts.is_remote:
             raise Refused(
@@ -322,15 +314,6 @@ def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
         )
 
 
-def _source_line(source: Source, kind: str) -> str:
-    """Return the line of a recipe in the top folder of the project, for a `project` or `path` source."""
-    place = f"path: {source.path or '.'}"
-    if kind == "project":
-        place = f"project: ., {place}" if source.path else "project: ."
-    ((framework, target),) = _named(source).items()
-    return f"source: {{{place}, {framework}: {target}}}"
-
-
 def _inner_folders(source: Source) -> list[str]:
     """Return the folders of PYTHONPATH that are in the project, relative to the code."""
     root = Path(source.project).resolve()
@@ -338,10 +321,6 @@ def _inner_folders(source: Source) -> list[str]:
     named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     inner = (start / path for path in named if (start / path).resolve().is_relative_to(root))
     return [os.path.relpath(path, start) for path in inner]
-
-
-def _named(source: Source) -> dict[str, str]:
-    return {"celery" if source.celery else "django": source.application}
 
 
 def _read(source: Source, path: str) -> str | None:
@@ -360,6 +339,14 @@ def _unlisted(source: Source, python: str) -> str:
 def _import_path(folders: Iterable[str]) -> dict[str, str]:
     path = os.pathsep.join(folders)
     return {"PYTHONPATH": path} if path else {}
+
+
+def _inherited_by_import(hidden: Collection[str]) -> dict[str, str]:
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if name not in hidden and not _is_of_flowctl(name)
+    }
 
 
 def _is_of_flowctl(name: str) -> bool:

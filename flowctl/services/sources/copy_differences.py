@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 
+from flowctl.model.networks.flow import ProcessorSpec, Source
 from flowctl.services.sources.probes import Report
 from flowctl.services.sources.project_files import is_environment
 from flowctl.text.formatting import first_of, printable
@@ -20,11 +21,20 @@ _WRITTEN = re.compile(
 _TRANSLATIONS = ".mo"
 
 
+def source_line(source: Source, kind: str) -> str:
+    """Return the line of a recipe that runs an application in a copy (`project`), or in place (`path`)."""
+    place = f"path: {source.path or '.'}"
+    if kind == "project":
+        place = f"project: ., {place}" if source.path else "project: ."
+    return f"source: {{{place}, {source.framework}: {source.application}}}"
+
+
 class CopyDifferences:
     """Compares what the import of an application has used with the files that are uploaded."""
 
     def __init__(self, root: Path, report: Report, uploaded: Collection[str]) -> None:
         self._root, self._report, self._uploaded = root, report, uploaded
+        self._left_out = {*report.opened} - {*uploaded}
 
     def fatal(self) -> str:
         """Return why no copy can work; empty if one may."""
@@ -36,16 +46,25 @@ class CopyDifferences:
 
     def dotenv_files(self) -> list[str]:
         """Return the absolute paths of the files of variables that the import reads, and a copy lacks."""
-        left_out = sorted({*self._report.opened} - {*self._uploaded})
-        found = [file for file in left_out if _DOTENV.fullmatch(Path(file).name)]
+        found = [file for file in sorted(self._left_out) if _DOTENV.fullmatch(Path(file).name)]
         links = {file for file in found if os.path.realpath(file) != file}
         return [file for file in found if not (file in links and os.path.realpath(file) in found)]
+
+    def new_env_files(self, spec: ProcessorSpec) -> list[str]:
+        """Return the files that become the `env_file` of an application."""
+        return [] if spec.env_file else self.dotenv_files()
+
+    def has_unread_dotenv(self, folder: Path) -> bool:
+        """Return whether the folder of the code, or the project, has a `.env` that is neither uploaded nor read."""
+        files = {os.path.realpath(top / ".env") for top in (folder, self._root)}
+        return any(map(os.path.isfile, files - {*self._uploaded, *self._report.opened}))
 
     def lacking(self, replaced: Collection[str]) -> list[str]:
         """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
         targets = {*map(os.path.realpath, replaced)}
-        left_out = {*self._report.opened} - {*self._uploaded}
-        return self._inside(file for file in left_out if os.path.realpath(file) not in targets)
+        return self._inside(
+            file for file in self._left_out if os.path.realpath(file) not in targets
+        )
 
     def lacking_beside(self) -> list[str]:
         """Return the files that the import reads outside of the project, but in a folder around it."""
@@ -65,10 +84,10 @@ class CopyDifferences:
         ]
         return f"the import reads {first_of(files)}, which uploads leave out" if files else ""
 
-    def path_settings(self) -> list[str]:
-        """Return the settings for data that would point into a copy or beside it, as `NAME (path)`."""
+    def data_settings(self, moved: Mapping[str, str]) -> list[str]:
+        """Return the settings for data among those that move with a copy, as `NAME (path)`."""
         found: dict[Path, str] = {}
-        for name, path in self._data_paths():
+        for name, path in self._data_paths(moved):
             found.setdefault(path, name)
         folders = found.keys() - {self._root, *self._root.parents}
         return [
@@ -77,19 +96,14 @@ class CopyDifferences:
             if name == "MEDIA_ROOT" or not folders.intersection(path.parents)
         ]
 
-    def _data_paths(self) -> Iterator[tuple[str, Path]]:
+    def _data_paths(self, moved: Mapping[str, str]) -> Iterator[tuple[str, Path]]:
         """Yield the settings that name a place to write to, or one for which nothing is uploaded."""
         files = [Path(file) for file in self._uploaded if not Path(file).name.startswith(".git")]
         filled = {*files, *(folder for file in files for folder in file.parents)}
-        lacking = {*self._report.opened} - {*self._uploaded}  # they have their own warning
-        for name, text in self._report.path_settings.items():
+        for name, text in moved.items():
             path = Path(text)
-            is_inside = path == self._root or self._inside([text])
-            is_beside = name in self._report.relative_settings and not path.is_relative_to(
-                self._root
-            )
-            if not (is_inside or is_beside) or text in lacking or _DOTENV.fullmatch(path.name):
-                continue
+            if text in self._left_out or _DOTENV.fullmatch(path.name):
+                continue  # they have their own warnings
             if _WRITTEN.search(name) or path not in filled:
                 yield name, path
 

@@ -25,6 +25,8 @@ from flowctl.text.formatting import printable
 
 _PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
 """It provides `flowctl.portable` as in an executor."""
+_SAME_ORDER = {"PYTHONHASHSEED": "0"}
+"""With it, the sets of two imports can be compared."""
 
 
 class Description(Struct, frozen=True, kw_only=True):
@@ -64,14 +66,18 @@ class Report(Struct, frozen=True, kw_only=True):
     opened: list[str] = []
     databases: list[str] = []
     """Files of SQLite."""
+    environ: dict[str, str] = {}
+    """The environment variables after the import."""
+    settings: dict[str, list[str]] = {}
+    """The texts, numbers and paths in each setting."""
     path_settings: dict[str, str] = {}
     """The settings whose values are paths, by name."""
-    relative_settings: list[str] = []
-    """Those whose paths leave the directory of the application, but would move with it."""
     configuration: list[str] = []
     """The files that were read, and are neither code nor part of a package or of the system."""
     outer_code: list[str] = []
     """The folders and files outside of the directory from which it imports, except for the standard library."""
+    own_import_path: list[str] = []
+    """The folders from which it imports, except for installed packages."""
     added_code: list[str] = []
     """The modules from folders that the application has added to its import path."""
     refusal: str = ""
@@ -79,6 +85,21 @@ class Report(Struct, frozen=True, kw_only=True):
     frames: list[tuple[str, int | None]] = []
     missing: str = ""
     """The module that was not found."""
+
+    @property
+    def failure(self) -> str:
+        """Why the application was not imported; empty if it was."""
+        missing = self.missing and f"{self.missing} is not installed"
+        return printable(" ".join((self.refusal or self.error or missing).split()))[:2000]
+
+    def place_in(self, folder: Path, start: Path) -> str:
+        """Return the last line of the failure in a folder as ` (FILE:LINE)`, with its path from `start`."""
+        own = [
+            f" ({os.path.relpath(file, start)}:{line})"
+            for file, line in self.frames
+            if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
+        ]
+        return printable("".join(own[-1:]))
 
 
 def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> Report:
@@ -88,15 +109,15 @@ def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> 
         InvalidInput: the application cannot be imported, or has no tasks.
     """
     folder, failed = Path(source.project, source.path), []
-    framework = "celery" if source.celery else "django"
+    framework = source.framework
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")
     if interpreter and not shutil.which(interpreter):
         raise InvalidInput(f"there is no interpreter {interpreter}", remedy="correct `python`")
     known = _interpreters(folder, Path(source.project or folder), framework)
     for python in dict.fromkeys([interpreter] if interpreter else known):
-        report = _run([python, str(_PROGRAM), "discover", framework], source, environ)
-        if not (report.missing or report.error or report.refusal):
+        report = report_of(source, environ, python)
+        if not report.failure:
             return report
         failed.append((report, python))
         if not report.missing:
@@ -117,7 +138,9 @@ def _interpreters(folder: Path, project: Path, framework: str) -> Iterator[str]:
     yield sys.executable
 
 
-def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Report:
+def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report:
+    """Import an application once; the report has the failure, if there is one."""
+    command = [python, str(_PROGRAM), "discover", source.framework, source.application]
     # Files instead of pipes, which a process that the import starts would hold open.
     with (
         tempfile.NamedTemporaryFile() as report,
@@ -125,8 +148,9 @@ def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Repo
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as files,
     ):
         with subprocess.Popen(
-            [*command, source.application, report.name],
-            cwd=Path(source.project, source.path), env={FILES_VARIABLE: files, **environ}, process_group=0,
+            [*command, report.name],
+            cwd=Path(source.project, source.path), process_group=0,
+            env={FILES_VARIABLE: files, **environ, **_SAME_ORDER},
             stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         ) as process:  # fmt: skip
             try:
@@ -145,12 +169,6 @@ def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInp
     if report.refusal:
         message, *rest = re.split("[:;] ", printable(report.refusal), maxsplit=1)
         return InvalidInput(message, remedy="".join(rest))
-    own = [
-        f" ({os.path.relpath(file)}:{line})"
-        for file, line in report.frames
-        if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
-    ]
-    reason = printable(" ".join(report.error.split())) or f"{report.missing} is not installed"
     remedy = ""
     if f"{target.replace(':', '.')}.".startswith(f"{report.missing}.") and report.error:
         remedy = f"correct the name, or the folder in which it is searched: {folder}"
@@ -159,5 +177,6 @@ def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInp
             f"install the packages of the project for {python}, or activate its virtual environment"
         )
     return InvalidInput(
-        f"cannot import {target}: {reason[:2000]}{''.join(own[-1:])}", remedy=remedy
+        f"cannot import {target}: {report.failure}{report.place_in(folder, Path.cwd())}",
+        remedy=remedy,
     )

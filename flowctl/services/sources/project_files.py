@@ -47,6 +47,14 @@ def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Pat
         TooLarge: they exceed a limit; no file has been read then.
         InvalidInput: the folder or one of its files cannot be read.
     """
+    files, skipped = _read_files(folder, exclude, private)
+    return Upload(*snapshots.pack(files), tuple(_warnings(skipped, files)))
+
+
+def _read_files(
+    folder: str, exclude: Sequence[str], private: Iterable[Path]
+) -> tuple[dict[str, tuple[FileKind, bytes]], set[str]]:
+    """Return the files by their relative paths, and the paths that cannot be uploaded."""
     root = Path(folder).resolve()
     hidden = {os.path.realpath(path) for path in private}
     try:
@@ -60,7 +68,26 @@ def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Pat
             f"cannot read {'the project ' * is_root}{error.filename or root}: {error.strerror}",
             remedy="correct `project`" if is_root else _REMEDY,
         ) from error
-    return Upload(*snapshots.pack(files), tuple(_warnings(found.keys() - files.keys(), files)))
+    return files, found.keys() - files.keys()
+
+
+def copy_project(
+    folder: str, target: Path, exclude: Sequence[str], private: Iterable[Path]
+) -> None:
+    """Write the files that `read_project` reads into a new folder; raises as that does, or OSError."""
+    files, _ = _read_files(folder, exclude, private)
+    target.mkdir(parents=True)
+    for path, (kind, content) in files.items():
+        _write(target / path, kind, content)
+
+
+def _write(file: Path, kind: FileKind, content: bytes) -> None:
+    file.parent.mkdir(parents=True, exist_ok=True)
+    if kind == "link":
+        file.symlink_to(os.fsdecode(content))
+    else:
+        file.touch(0o700 if kind == "executable" else 0o600)
+        file.write_bytes(content)
 
 
 def file_statuses(

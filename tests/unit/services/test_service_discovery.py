@@ -170,6 +170,10 @@ def test_settings_that_uploaded_tasks_would_miss_are_named(project: Path) -> Non
     (project / "local_settings.py").symlink_to("../shared.py")
     (found,) = python_flows.read("r.yaml")
     warnings = "\n".join(found.warnings)
+    assert (
+        "cannot be imported in a copy of the project: no module local_settings (tasks.py:6)"
+        in warnings
+    )
     assert "tasks do not get .env as files" in warnings
     assert (
         "reads files that are not uploaded: local_settings.py, ../site.ini, ../conf/overrides.py"

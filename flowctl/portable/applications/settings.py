@@ -1,12 +1,11 @@
-"""Finds the settings of an imported application whose values are paths. Part of `discovery`."""
+"""Finds the settings of an imported application. Part of `discovery`."""
 
 from __future__ import annotations
 
 import os
 import re
 import sys
-import tempfile
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import PurePath
 from typing import Any, Iterator
@@ -15,27 +14,22 @@ _URL = re.compile(r"(?:file://|[\w+]*sqlite[\w+]*:///)(?!:memory:)([^?]+).*")
 _NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location$")
 """Names whose values are paths even if they are relative, and nothing exists there yet."""
 _NAME_OF_FILE = re.compile(r"(?i:path|file)$")
-_ABSOLUTE = re.compile(r"""(?:["'=:]|: )\s*(?:[\w+]+:///?)?(/[^"'\s{}?/][^"'\s{}?]*)""")
-_OF_HOME = re.compile(r"""\bhome\(|expanduser|["']HOME["']""")
-_MOST_CHARACTERS = 1 << 20
+_PLAIN = (str, bytes, int, float, bool, type(None))
 _DEPTH = 4
 _MOST_ITEMS = 1000
 """A longer list or dictionary holds data, not settings."""
 
 
-def path_settings(given: Collection[str]) -> dict[str, str]:
-    """Return the path of each setting as it is written, without those in the absolute paths `given` by variables."""
-    found: dict[str, str] = {}
+def setting_fields() -> dict[str, Any]:
+    """Return the fields of the report with the values of the settings, and with the paths among them."""
+    values: dict[str, list[str]] = {}
+    paths: dict[str, str] = {}
     for name, value in _settings():
-        for inner_name, text in _paths(name, value, _DEPTH):
-            if not any(_is_below(text, path) for path in given):
-                found.setdefault(inner_name, text)
-    return found
-
-
-def _is_below(path: str, folder: str) -> bool:
-    """Return whether a path is a folder, or inside of it."""
-    return f"{path}/".startswith(os.path.join(folder, ""))
+        for inner_name, item in _plain_values(name, value, _DEPTH):
+            values.setdefault(name, []).append(f"{inner_name}={item!r}")
+            if path := _path_of(inner_name, item):
+                paths.setdefault(inner_name, os.path.realpath(path))
+    return {"settings": values, "path_settings": paths}
 
 
 def _own_modules() -> dict[str, Any]:
@@ -83,17 +77,24 @@ def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
     return []
 
 
-def _paths(name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
+def _plain_values(name: str, value: Any, depth: int) -> Iterator[tuple[str, Any]]:
+    """Yield the texts, numbers and paths in a setting; of a long collection, only its length."""
     kind = type(value)
-    if issubclass(kind, PurePath):
-        yield name, str(value)
-    elif kind is str:
-        if path := _path_in(name, value):
-            yield name, path
-    elif kind in (dict, list, tuple) and depth and len(value) <= _MOST_ITEMS:
+    if kind in _PLAIN or issubclass(kind, PurePath):
+        yield name, value
+    elif kind in (dict, list, tuple, set, frozenset) and depth:
+        if len(value) > _MOST_ITEMS:
+            yield name, len(value)
+            return
         for key, item in list(value.items() if kind is dict else enumerate(value)):
             if type(key) in (str, int):
-                yield from _paths(f"{name}.{key}", item, depth - 1)
+                yield from _plain_values(f"{name}.{key}", item, depth - 1)
+
+
+def _path_of(name: str, value: Any) -> str:
+    if isinstance(value, PurePath):
+        return str(value)
+    return _path_in(name, value) if isinstance(value, str) else ""
 
 
 def _path_in(name: str, text: str) -> str:
@@ -112,49 +113,3 @@ def _path_in(name: str, text: str) -> str:
         return ""
     is_file = _NAME_OF_FILE.search(name) and ("/" in text or os.path.exists(text))
     return text if os.path.isabs(text) or _NAME_OF_PATH.search(name) or is_file else ""
-
-
-def relative_settings(settings: Mapping[str, str], configuration: Iterable[str]) -> list[str]:
-    """Return the names of the settings whose paths leave the working directory, but would move with it.
-
-    A path does not show how it was computed, so the code and the configuration files are searched for its parts.
-    """
-    outer = {
-        name: path
-        for name, path in settings.items()
-        if not (_is_below(os.path.realpath(path), os.getcwd()) or _is_below(path, sys.prefix))
-    }
-    if not outer:
-        return []
-    code = [_read(module.__file__) for module in _own_modules().values()]
-    fixed = _fixed_folders("\n".join([*code, *map(_read, configuration)]))
-    return [name for name, path in outer.items() if _is_relative(name, path, code, fixed)]
-
-
-def _fixed_folders(text: str) -> set[str]:
-    """Return the places that a text names independently of the project."""
-    folders = set(_ABSOLUTE.findall(text))
-    if _OF_HOME.search(text):
-        folders.add(os.path.expanduser("~"))
-    if "gettempdir" in text:
-        folders.add(tempfile.gettempdir())
-    return folders
-
-
-def _is_relative(name: str, path: str, code: list[str], fixed: set[str]) -> bool:
-    if not os.path.isabs(path) or _is_below(path, os.getcwd()):  # with `..`, or through a link
-        return True
-    if any(_is_below(path, folder) for folder in fixed):
-        return False
-    steps = [step for step in os.path.relpath(path).split("/") if step != ".."]
-    if not steps:
-        return path != "/"
-    # The module that defines the setting joins this name to a folder above the project.
-    joined = re.compile(rf"""["'}}](?:/?\.\./)*/?{re.escape(steps[0])}["'/]""")
-    return any(name.partition(".")[0] in text and joined.search(text) for text in code)
-
-
-def _read(file: str) -> str:
-    with suppress(OSError), open(file, errors="replace") as stream:
-        return stream.read(_MOST_CHARACTERS)
-    return ""

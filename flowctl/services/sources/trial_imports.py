@@ -1,0 +1,116 @@
+"""Imports an application once more in a temporary copy, as a host would, and compares its settings."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from flowctl.model.networks.source import Source
+from flowctl.services.sources.probes import Report, report_of
+from flowctl.services.sources.project_files import copy_project
+
+_OF_HOSTS = re.compile(
+    r"PATH|HOME|USER|LOGNAME|TMPDIR|LANG|LC_.*|LD_LIBRARY_PATH|PYTHON(?:HOME|USERBASE)"
+)
+"""The variables that tasks get from their host, or that Python needs to start."""
+
+
+class Trial(NamedTuple):
+    """How the import in a copy differs from that in the project."""
+
+    failure: str = ""
+    """The type and place of the exception; its message may have the values of secrets."""
+    changed: tuple[str, ...] = ()
+    """The settings that have other values, and such variables as `$NAME`."""
+    moved: Mapping[str, str] = {}
+    """The settings whose paths move with the copy, and the places that they would have in the project."""
+
+
+def import_in_copy(
+    source: Source,
+    home: Report,
+    environ: Mapping[str, str],
+    env_files: Collection[str],
+    variables: Collection[str],
+) -> Trial:
+    """Import with the `environ` of the tasks, and without their `env_files`; `variables` are compared, too.
+
+    Raises:
+        InvalidInput: the project cannot be uploaded.
+        OSError: the copy cannot be written.
+    """
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as top:
+        place = _Place(source, Path(top).resolve())
+        copy_project(source.project, place.root, source.exclude, map(Path, env_files))
+        of_host = {name: value for name, value in os.environ.items() if _OF_HOSTS.fullmatch(name)}
+        environ = {**of_host, **environ, "PYTHONPATH": place.import_path(home)}
+        first = report_of(place.source, environ, home.interpreter)
+        if first.failure:
+            kind = (
+                f"no module {first.missing}" if first.missing else first.failure.partition(":")[0]
+            )
+            return Trial(kind + first.place_in(place.root, place.root))
+        values = place.values(first, variables)
+        changed = _different(_values(home, variables), values)
+        changed -= {name for name, path in home.path_settings.items() if path in env_files}
+        if changed and not (second := report_of(place.source, environ, home.interpreter)).failure:
+            # Times and random values differ in each import.
+            changed -= _different(values, place.values(second, variables))
+        return Trial("", tuple(sorted(changed)), place.moved(first))
+
+
+class _Place:
+    """The place of a copy. It has the parents of the project, so that no `..` leaves the temporary folder."""
+
+    def __init__(self, source: Source, top: Path) -> None:
+        self._top = top
+        self._project = Path(source.project).resolve()
+        self.root = top.joinpath(*self._project.parent.parts[1:], top.name)
+        self.source = replace(source, project=str(self.root))
+
+    def import_path(self, home: Report) -> str:
+        """Return a PYTHONPATH with which an editable installation does not lead back to the project."""
+        own = (Path(folder) for folder in home.own_import_path)
+        inner = [
+            str(self.root / folder.relative_to(self._project))
+            for folder in own
+            if folder.is_relative_to(self._project)
+        ]
+        installed = [folder for folder in home.packages if folder.endswith("-packages")]
+        return os.pathsep.join([*inner, *installed])
+
+    def in_project(self, text: str) -> str:
+        """Return a text with the paths that it would have in the project."""
+        text = text.replace(str(self.root), str(self._project))
+        return re.sub(f"{re.escape(str(self._top))}/?", "/", text)
+
+    def values(self, report: Report, variables: Collection[str]) -> dict[str, str]:
+        """Return the values of an import in the copy, with the paths of the project."""
+        found = _values(report, variables)
+        return {name: self.in_project(text) for name, text in found.items()}
+
+    def moved(self, report: Report) -> dict[str, str]:
+        """Return the settings that point into the copy or beside it."""
+        return {
+            name: self.in_project(path)
+            for name, path in report.path_settings.items()
+            if Path(path).is_relative_to(self._top)
+        }
+
+
+def _values(report: Report, variables: Collection[str]) -> dict[str, str]:
+    """Return each setting, and each of these variables, as a text."""
+    found = {name: "\n".join(sorted(set(items))) for name, items in report.settings.items()}
+    return found | {
+        f"${name}": report.environ[name] for name in variables if name in report.environ
+    }
+
+
+def _different(first: Mapping[str, str], second: Mapping[str, str]) -> set[str]:
+    return {name for name in first.keys() | second.keys() if first.get(name) != second.get(name)}

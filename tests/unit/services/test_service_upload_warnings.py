@@ -1,0 +1,143 @@
+"""What `plan` finds when it imports an application in a copy of its project."""
+
+from pathlib import Path
+
+import pytest
+
+from flowctl.services.networks import python_flows
+from tests.projects import write
+
+HEAD = """
+import os, random, sys, time
+from pathlib import Path
+from celery import Celery
+from dotenv import dotenv_values, load_dotenv
+BASE = Path(__file__).resolve().parent
+app = Celery(broker_transport="flowctl.celery:Transport")
+@app.task
+def add(): pass
+"""
+RECIPE = "network: n\nsource: {project: ., celery: tasks}\n"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    files = {"requirements.txt": "celery\n", ".gitignore": ".env*\nlocal*\n", "r.yaml": RECIPE}
+    monkeypatch.chdir(write(tmp_path / "project", files))
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    return Path.cwd()
+
+
+def warnings_of(project, code, files=None):
+    write(project, {"tasks.py": HEAD + code, **(files or {})})
+    (found,) = python_flows.read("r.yaml")
+    return [text for text in found.warnings if "this shell" not in text]
+
+
+def names_after(words, warnings):
+    (text,) = (text for text in warnings if words in text)
+    return text.partition(words)[2].partition(";")[0].split(", ")
+
+
+def test_a_path_beside_the_project_moves_unless_it_is_written_out(project, monkeypatch):
+    above = project.parent
+    monkeypatch.setenv("HOME", str(above))
+    code = f"""
+JOINED_ROOT = BASE.parent / "a"
+FORMATTED_ROOT = f"{{BASE.parent}}/b"
+RESOLVED_ROOT = (BASE / "../c").resolve()
+RELATIVE_ROOT = "../d"
+COMPUTED_ROOT = BASE.parent / "E".lower()
+WRITTEN_ROOT = "{above}/f"
+WRITTEN_INNER_ROOT = "{project}/g"
+HOME_ROOT = Path.home() / "h"
+LIBRARY_ROOT = os.path.dirname(os.__file__)
+"""
+    warnings = warnings_of(project, code)
+    assert len(warnings) == 1
+    assert names_after("a copy of the project: ", warnings) == [
+        "JOINED_ROOT (../a)",
+        "FORMATTED_ROOT (../b)",
+        "RESOLVED_ROOT (../c)",
+        "RELATIVE_ROOT (../d)",
+        "COMPUTED_ROOT (../e)",
+    ]
+
+
+def test_settings_that_depend_on_files_that_are_never_opened_are_named(project):
+    code = """
+DEBUG = not (BASE / "local.production").exists()
+PLUGINS = sorted(path.name for path in BASE.glob("*.plugin"))
+SECRET_KEY = str(random.random())
+STARTED = time.time()
+HOSTS = list({"a", "b", "c", "d", "e"})
+"""
+    warnings = warnings_of(project, code, {"local.production": "", "local.plugin": ""})
+    assert names_after("has other values of ", warnings) == ["DEBUG", "PLUGINS"]
+
+
+@pytest.mark.parametrize("keys", ["", "env_file: [.env]"], ids=["found", "named"])
+def test_a_file_of_variables_with_the_same_effect_needs_no_warning(project, keys):
+    code = "FILE = str(BASE / '.env') if (BASE / '.env').exists() else ''\nload_dotenv(FILE)\nDATABASE = os.environ.get('SHOP_DB', 'test')"
+    files = {".env": "SHOP_DB=real\nPYTHONPATH=.", "r.yaml": RECIPE + keys}
+    assert warnings_of(project, code, files) == []
+
+
+def test_variables_that_tasks_would_get_in_another_order_are_named(project):
+    code = "load_dotenv('.env.local')\nload_dotenv('.env.production')"
+    files = {".env.local": "SHOP_DB=first\nA=1", ".env.production": "SHOP_DB=second\nA=1"}
+    warnings = warnings_of(project, code, files)
+    assert names_after("has other values of ", warnings) == ["$SHOP_DB"]
+    assert not any("first" in text or "second" in text for text in warnings)
+
+
+def test_the_order_of_a_recipe_may_differ_from_that_of_the_application(project):
+    recipe = f"{RECIPE}env_file: [.env.local, .env]"
+    files = {".env.local": "SHOP_DB=first", ".env": "SHOP_DB=second", "r.yaml": recipe}
+    (warning,) = warnings_of(project, "load_dotenv('.env.local')\nload_dotenv('.env')", files)
+    assert warning.startswith("tasks do not get .env, .env.local as files")
+
+
+def test_a_file_of_variables_that_only_this_machine_has_is_named(project):
+    write(project.parent, {"shop.env": "SHOP_DB=real"})
+    files = {".env": "A=1", "r.yaml": f"{RECIPE}env_file: [.env]"}
+    (warning,) = warnings_of(project, f"load_dotenv('{project.parent}/shop.env')", files)
+    assert warning.startswith("tasks do not get shop.env as files")
+
+
+def test_a_setting_from_a_variable_of_the_session_is_named(project, monkeypatch):
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    warnings = warnings_of(project, "TIME_ZONE = os.environ.get('TZ', 'UTC')")
+    assert names_after("has other values of ", warnings) == ["TIME_ZONE"]
+
+
+def test_a_failure_in_the_copy_shows_its_place_but_no_values(project):
+    code = "if not os.path.exists('local.ini'): raise ValueError('password is hunter2')"
+    (warning,) = warnings_of(project, code, {"local.ini": ""})
+    assert "cannot be imported in a copy of the project: ValueError (tasks.py:10);" in warning
+
+
+def test_a_file_of_variables_that_is_read_as_a_file_is_named(project):
+    code = "random.seed(dotenv_values('.env').get('SEED'))"
+    (warning,) = warnings_of(project, code, {".env": "SEED=1"})
+    assert warning.startswith("tasks do not get .env as files")
+
+
+def test_a_file_of_variables_that_only_tasks_may_read_is_named(project):
+    (warning,) = warnings_of(project, "", {".env": "SHOP_DB=real"})
+    assert warning.startswith("the file .env is not uploaded")
+    assert warnings_of(project, "", {"r.yaml": f"{RECIPE}env_file: [.env]"}) == []
+
+
+def test_an_import_path_into_the_project_leads_into_the_copy(project, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(project / "lib"))
+    settings = "import os\nMEDIA_ROOT = os.path.join(os.path.dirname(__file__), 'media')"
+    warnings = warnings_of(project, "import shop_settings", {"lib/shop_settings.py": settings})
+    assert names_after("a copy of the project: ", warnings) == ["MEDIA_ROOT (lib/media)"]
+
+
+def test_the_copy_and_what_its_import_writes_are_removed(project, tmp_path, monkeypatch):
+    temporary = write(tmp_path / "temporary", {"other": ""})
+    monkeypatch.setattr("tempfile.tempdir", str(temporary))
+    warnings_of(project, "(BASE.parent / 'logs').mkdir(exist_ok=True)")
+    assert [path.name for path in temporary.iterdir()] == ["other"]
