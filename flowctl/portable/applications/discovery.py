@@ -34,7 +34,7 @@ _OF_SYSTEM = ("/proc/", "/sys/", "/dev/", "/run/", "/usr/share/", "/usr/lib/", "
 _OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd")
 
 
-def main(framework: str, target: str, report_file: str) -> NoReturn:
+def main(framework: str, target: str, project: str, report_file: str) -> NoReturn:
     """Write the fields of `probes.Report` to a file, and end the process."""
     named = filter(None, [*os.environ.get("PYTHONPATH", "").split(os.pathsep), site.USER_SITE])
     added = [path for path in map(os.path.abspath, named) if path in sys.path]
@@ -51,7 +51,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
             report.update(
-                setting_fields(),
+                setting_fields(project),
                 configuration=_configuration(opened),
                 own_import_path=_own_import_path(installed),
                 databases=list(_sqlite_files()),

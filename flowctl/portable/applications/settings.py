@@ -15,29 +15,28 @@ _NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location
 """Names whose values are paths even if they are relative, and nothing exists there yet."""
 _NAME_OF_FILE = re.compile(r"(?i:path|file)$")
 _PLAIN = (str, bytes, int, float, bool, type(None))
+_STANDARD_LIBRARY = os.path.join(os.path.dirname(os.__file__), "")
 _DEPTH = 4
 _MOST_ITEMS = 1000
 """A longer list or dictionary holds data, not settings."""
 
 
-def setting_fields() -> dict[str, Any]:
+def setting_fields(project: str) -> dict[str, Any]:
     """Return the fields of the report with the values of the settings, and with the paths among them."""
-    values: dict[str, list[str]] = {}
+    values: set[tuple[str, str]] = set()
     paths: dict[str, str] = {}
-    for name, value in _settings():
-        for inner_name, item in _plain_values(name, value, _DEPTH):
-            values.setdefault(name, []).append(f"{inner_name}={item!r}")
+    modules = {
+        name: module for name, module in list(sys.modules.items()) if _is_in(module, project)
+    }
+    for name, value in _settings(modules):
+        for inner_name, item in _plain_values(name, value, modules, _DEPTH):
+            values.add((inner_name, repr(item)))
             if path := _path_of(inner_name, item):
                 paths.setdefault(inner_name, os.path.realpath(path))
-    return {"settings": values, "path_settings": paths}
+    return {"settings": list(values), "path_settings": paths}
 
 
-def _own_modules() -> dict[str, Any]:
-    """Return the imported modules of the project by name."""
-    return {name: module for name, module in list(sys.modules.items()) if _is_own(module)}
-
-
-def _settings() -> Iterator[tuple[str, Any]]:
+def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield Django's settings, and then the constants and configurations in the modules of the project."""
     django = getattr(sys.modules.get("django.conf"), "settings", None)
     if django is not None and django.configured:
@@ -45,19 +44,17 @@ def _settings() -> Iterator[tuple[str, Any]]:
         for name in names:
             with suppress(Exception):  # a setting may be computed when it is read
                 yield name, getattr(django, name)
-    modules = _own_modules()
     for _, module in sorted(modules.items()):
         for name, value in list(vars(module).items()):
             if not name.startswith("__"):
-                yield name, value
-                yield from _attributes(value, modules)
+                yield from _attributes(value, modules) or [(name, value)]
 
 
-def _is_own(module: Any) -> bool:
+def _is_in(module: Any, project: str) -> bool:
     file = getattr(module, "__dict__", {}).get("__file__")
-    if not isinstance(file, str):
+    if not isinstance(file, str) or "site-packages" in file or file.startswith(_STANDARD_LIBRARY):
         return False
-    return file.startswith(os.path.join(os.getcwd(), "")) and "site-packages" not in file
+    return os.path.abspath(file).startswith(os.path.join(project, ""))
 
 
 def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
@@ -77,18 +74,29 @@ def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
     return []
 
 
-def _plain_values(name: str, value: Any, depth: int) -> Iterator[tuple[str, Any]]:
-    """Yield the texts, numbers and paths in a setting; of a long collection, only its length."""
+def _plain_values(
+    name: str, value: Any, modules: Collection[str], depth: int
+) -> Iterator[tuple[str, Any]]:
+    """Yield the texts, numbers and paths in a setting, with names such as `DATABASES.default.HOST`."""
     kind = type(value)
     if kind in _PLAIN or issubclass(kind, PurePath):
         yield name, value
-    elif kind in (dict, list, tuple, set, frozenset) and depth:
-        if len(value) > _MOST_ITEMS:
-            yield name, len(value)
-            return
-        for key, item in list(value.items() if kind is dict else enumerate(value)):
+    elif depth:
+        for key, item in _parts(value, modules):
             if type(key) in (str, int):
-                yield from _plain_values(f"{name}.{key}", item, depth - 1)
+                yield from _plain_values(f"{name}.{key}", item, modules, depth - 1)
+
+
+def _parts(value: Any, modules: Collection[str]) -> list[tuple[Any, Any]]:
+    """Return the keys and items of a collection or an object; of a long collection, only its length."""
+    kind = type(value)
+    if kind not in (dict, list, tuple, set, frozenset):
+        return _attributes(value, modules)
+    if len(value) > _MOST_ITEMS:
+        return [("length", len(value))]
+    if kind in (set, frozenset):
+        return [("item", item) for item in value]
+    return list(value.items() if kind is dict else enumerate(value))
 
 
 def _path_of(name: str, value: Any) -> str:

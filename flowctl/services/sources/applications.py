@@ -25,8 +25,9 @@ from flowctl.services.sources import env_files, installed_versions, shell_variab
 from flowctl.services.sources.application_hosts import Hosts
 from flowctl.services.sources.application_networks import NetworkChoice
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
-from flowctl.services.sources.probes import Description, Report, probe
+from flowctl.services.sources.probes import Description, Report, probe, report_of
 from flowctl.services.sources.project_files import file_statuses
+from flowctl.services.sources.trial_imports import HomeImport
 from flowctl.services.sources.upload_warnings import UploadWarnings
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
@@ -93,21 +94,21 @@ class Discovery:
             passed = self._passed(spec, shell, looked_up)
         if not is_in_place:
             of_tasks = {name: environ[name] for name in passed} | given
-            self.warnings += UploadWarnings(spec, report, copy, of_tasks).find()
+            home = _as_at_home(spec, HomeImport(report, environ), shell)
+            self.warnings += UploadWarnings(spec, home, copy, of_tasks).find()
         if passed:
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
         self.warnings += map(printable, report.description.warnings)
-        processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
-        local_reason = "" if is_in_place else copy.fatal()
-        applied = partial(self._applied_processors, source, report.description)
-        return Application(
-            processors,
-            keys,
-            self.warnings.append,
-            local_reason,
-            report.description.entries,
-            applied,
-        )
+        return self._application(source, report, keys, "" if is_in_place else copy.fatal())
+
+    def _application(
+        self, source: Source, report: Report, keys: dict[str, Any], local_reason: str
+    ) -> Application:
+        found = report.description
+        processors = _processors(found, min(self._cores, MOST_BY_CORES))
+        applied = partial(self._applied_processors, source, found)
+        warn = self.warnings.append
+        return Application(processors, keys, warn, local_reason, found.entries, applied)
 
     def _network(self, source: Source, found: Description) -> NetworkChoice:
         """Return the network for this and the earlier applications; raise `Refused` if they name different ones."""
@@ -339,6 +340,17 @@ def _unlisted(source: Source, python: str) -> str:
 def _import_path(folders: Iterable[str]) -> dict[str, str]:
     path = os.pathsep.join(folders)
     return {"PYTHONPATH": path} if path else {}
+
+
+def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:
+    """Return an import without the variables of the files that the application loads itself, by its own rules."""
+    opened = first.report.opened
+    others = tuple(file for file in spec.env_file if os.path.realpath(file.path) not in opened)
+    if others == spec.env_file:
+        return first
+    environ = _inherited_by_import(shell) | _given_variables(replace(spec, env_file=others))
+    report = report_of(spec.source, environ, first.report.interpreter)
+    return first if report.failure else HomeImport(report, environ)
 
 
 def _inherited_by_import(hidden: Collection[str]) -> dict[str, str]:

@@ -68,8 +68,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """Files of SQLite."""
     environ: dict[str, str] = {}
     """The environment variables after the import."""
-    settings: dict[str, list[str]] = {}
-    """The texts, numbers and paths in each setting."""
+    settings: list[tuple[str, str]] = []
+    """The texts, numbers and paths in its settings, each with a name such as `DATABASES.default.HOST`."""
     path_settings: dict[str, str] = {}
     """The settings whose values are paths, by name."""
     configuration: list[str] = []
@@ -148,7 +148,7 @@ def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as files,
     ):
         with subprocess.Popen(
-            [*command, report.name],
+            [*command, os.path.realpath(source.project or source.path), report.name],
             cwd=Path(source.project, source.path), process_group=0,
             env={FILES_VARIABLE: files, **environ, **_SAME_ORDER},
             stdin=subprocess.DEVNULL, stdout=output, stderr=output,

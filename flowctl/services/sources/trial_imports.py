@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import tempfile
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,6 +21,14 @@ _OF_HOSTS = re.compile(
 """The variables that tasks get from their host, or that Python needs to start."""
 
 
+class HomeImport(NamedTuple):
+    """An import in the project."""
+
+    report: Report
+    environ: Mapping[str, str]
+    """The variables with which it began."""
+
+
 class Trial(NamedTuple):
     """How the import in a copy differs from that in the project."""
 
@@ -34,7 +42,7 @@ class Trial(NamedTuple):
 
 def import_in_copy(
     source: Source,
-    home: Report,
+    home: HomeImport,
     environ: Mapping[str, str],
     env_files: Collection[str],
     variables: Collection[str],
@@ -49,20 +57,21 @@ def import_in_copy(
         place = _Place(source, Path(top).resolve())
         copy_project(source.project, place.root, source.exclude, map(Path, env_files))
         of_host = {name: value for name, value in os.environ.items() if _OF_HOSTS.fullmatch(name)}
-        environ = {**of_host, **environ, "PYTHONPATH": place.import_path(home)}
-        first = report_of(place.source, environ, home.interpreter)
-        if first.failure:
-            kind = (
-                f"no module {first.missing}" if first.missing else first.failure.partition(":")[0]
-            )
-            return Trial(kind + first.place_in(place.root, place.root))
-        values = place.values(first, variables)
-        changed = _different(_values(home, variables), values)
-        changed -= {name for name, path in home.path_settings.items() if path in env_files}
-        if changed and not (second := report_of(place.source, environ, home.interpreter)).failure:
-            # Times and random values differ in each import.
-            changed -= _different(values, place.values(second, variables))
-        return Trial("", tuple(sorted(changed)), place.moved(first))
+        import_path = place.import_path(home.report, environ.get("PYTHONPATH", ""))
+        environ = {**of_host, **environ, "PYTHONPATH": import_path}
+        copied = report_of(place.source, environ, home.report.interpreter)
+    if copied.failure:
+        kind = f"no module {copied.missing}" if copied.missing else copied.failure.partition(":")[0]
+        return Trial(
+            kind + copied.place_in(place.root, place.root), moved=place.inside(home.report)
+        )
+    values = _values(home.report, variables)
+    changed = _different(values, _values(copied, variables, place.in_project))
+    changed -= {name for name, path in home.report.path_settings.items() if path in env_files}
+    if changed and not (again := report_of(source, home.environ, home.report.interpreter)).failure:
+        changed -= _different(values, _values(again, variables))  # times and random values
+    settings = {name.partition(".")[0] for name in changed}
+    return Trial("", tuple(sorted(settings)), place.moved(copied))
 
 
 class _Place:
@@ -74,7 +83,7 @@ class _Place:
         self.root = top.joinpath(*self._project.parent.parts[1:], top.name)
         self.source = replace(source, project=str(self.root))
 
-    def import_path(self, home: Report) -> str:
+    def import_path(self, home: Report, given: str) -> str:
         """Return a PYTHONPATH with which an editable installation does not lead back to the project."""
         own = (Path(folder) for folder in home.own_import_path)
         inner = [
@@ -83,17 +92,17 @@ class _Place:
             if folder.is_relative_to(self._project)
         ]
         installed = [folder for folder in home.packages if folder.endswith("-packages")]
-        return os.pathsep.join([*inner, *installed])
+        return os.pathsep.join([*inner, *filter(None, [given]), *installed])
 
     def in_project(self, text: str) -> str:
         """Return a text with the paths that it would have in the project."""
         text = text.replace(str(self.root), str(self._project))
-        return re.sub(f"{re.escape(str(self._top))}/?", "/", text)
+        return text.replace(f"{self._top}/", "/").replace(str(self._top), "/")
 
-    def values(self, report: Report, variables: Collection[str]) -> dict[str, str]:
-        """Return the values of an import in the copy, with the paths of the project."""
-        found = _values(report, variables)
-        return {name: self.in_project(text) for name, text in found.items()}
+    def inside(self, home: Report) -> dict[str, str]:
+        """Return the settings that point into the project."""
+        found = home.path_settings.items()
+        return {name: path for name, path in found if Path(path).is_relative_to(self._project)}
 
     def moved(self, report: Report) -> dict[str, str]:
         """Return the settings that point into the copy or beside it."""
@@ -104,13 +113,16 @@ class _Place:
         }
 
 
-def _values(report: Report, variables: Collection[str]) -> dict[str, str]:
-    """Return each setting, and each of these variables, as a text."""
-    found = {name: "\n".join(sorted(set(items))) for name, items in report.settings.items()}
-    return found | {
-        f"${name}": report.environ[name] for name in variables if name in report.environ
-    }
+def _values(
+    report: Report, variables: Collection[str], translate: Callable[[str], str] = str
+) -> dict[str, set[str]]:
+    """Return the values of the settings and of these variables; several modules may use a name."""
+    of_environ = [(f"${name}", text) for name, text in report.environ.items() if name in variables]
+    found: dict[str, set[str]] = {}
+    for name, text in (*report.settings, *of_environ):
+        found.setdefault(translate(name), set()).add(translate(text))
+    return found
 
 
-def _different(first: Mapping[str, str], second: Mapping[str, str]) -> set[str]:
+def _different(first: Mapping[str, set[str]], second: Mapping[str, set[str]]) -> set[str]:
     return {name for name in first.keys() | second.keys() if first.get(name) != second.get(name)}

@@ -12,8 +12,7 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.secret import EnvFile
 from flowctl.services.sources import env_files
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
-from flowctl.services.sources.probes import Report
-from flowctl.services.sources.trial_imports import Trial, import_in_copy
+from flowctl.services.sources.trial_imports import HomeImport, Trial, import_in_copy
 from flowctl.text.formatting import first_of, printable
 
 
@@ -23,12 +22,12 @@ class UploadWarnings:
     def __init__(
         self,
         spec: ProcessorSpec,
-        report: Report,
+        home: HomeImport,
         copy: CopyDifferences,
         environ: Mapping[str, str],
     ) -> None:
         """`environ` has the variables that tasks get from the recipe and from the shell."""
-        self._spec, self._report, self._copy, self._environ = spec, report, copy, environ
+        self._spec, self._home, self._copy, self._environ = spec, home, copy, environ
         self._in_place = f"or run in place, by a recipe with `{source_line(spec.source, 'path')}`"
         self._dotenv = _values_by_file(copy.dotenv_files())
         self._new_files = copy.new_env_files(spec)
@@ -46,11 +45,11 @@ class UploadWarnings:
             environ |= self._dotenv[file]
         environ |= self._environ
         variables = {name for values in self._dotenv.values() for name in values}
-        variables &= self._report.environ.keys()
+        variables &= self._home.report.environ.keys()
         variables.discard("PYTHONPATH")  # the trial has its own
         source = self._spec.source
         try:
-            return import_in_copy(source, self._report, environ, self._env_files, variables)
+            return import_in_copy(source, self._home, environ, self._env_files, variables)
         except OSError as error:
             return Trial(f"no temporary copy can be made ({error.strerror})")
         except FlowError:  # the upload reports it
@@ -97,16 +96,12 @@ class UploadWarnings:
 
     def _is_replaced(self, file: str) -> bool:
         """Return whether the trial shows all effects of a file: the import has only set its variables."""
-        values, report = self._dotenv[file], self._report
+        values = self._dotenv[file]
+        report = self._home.report
         if os.path.realpath(file) not in self._env_files or values.keys() - report.environ.keys():
             return False
-        # The variables that the import had from its start hide whether and in which order it loads the files.
-        return all(
-            name in report.variables
-            and all(other.get(name, value) == value for other in self._dotenv.values())
-            for name, value in values.items()
-            if name in self._environ or name in os.environ
-        )
+        # A variable from the start is there in any case; who loads a file looks it up first.
+        return all(name in report.variables for name in values if name in self._home.environ)
 
 
 def _values_by_file(files: list[str]) -> dict[str, dict[str, str]]:

@@ -69,11 +69,13 @@ def test_settings_that_depend_on_files_that_are_never_opened_are_named(project):
 DEBUG = not (BASE / "local.production").exists()
 PLUGINS = sorted(path.name for path in BASE.glob("*.plugin"))
 SECRET_KEY = str(random.random())
-STARTED = time.time()
+STARTED = int(time.time())
+FOLDERS = {str(BASE / name) for name in "abcde"}
+CLIENT = {"id": os.getpid(), "is_test": DEBUG}
 HOSTS = list({"a", "b", "c", "d", "e"})
 """
     warnings = warnings_of(project, code, {"local.production": "", "local.plugin": ""})
-    assert names_after("has other values of ", warnings) == ["DEBUG", "PLUGINS"]
+    assert names_after("has other values of ", warnings) == ["CLIENT", "DEBUG", "PLUGINS"]
 
 
 @pytest.mark.parametrize("keys", ["", "env_file: [.env]"], ids=["found", "named"])
@@ -94,8 +96,14 @@ def test_variables_that_tasks_would_get_in_another_order_are_named(project):
 def test_the_order_of_a_recipe_may_differ_from_that_of_the_application(project):
     recipe = f"{RECIPE}env_file: [.env.local, .env]"
     files = {".env.local": "SHOP_DB=first", ".env": "SHOP_DB=second", "r.yaml": recipe}
-    (warning,) = warnings_of(project, "load_dotenv('.env.local')\nload_dotenv('.env')", files)
-    assert warning.startswith("tasks do not get .env, .env.local as files")
+    warnings = warnings_of(project, "load_dotenv('.env.local')\nload_dotenv('.env')", files)
+    assert names_after("has other values of ", warnings) == ["$SHOP_DB"]
+
+
+def test_the_application_may_read_the_file_of_a_recipe_by_other_rules(project):
+    files = {".env": "DOMAIN=shop\nSITE='https://${DOMAIN}'", "r.yaml": f"{RECIPE}env_file: .env"}
+    warnings = warnings_of(project, "load_dotenv('.env')", files)
+    assert names_after("has other values of ", warnings) == ["$SITE"]
 
 
 def test_a_file_of_variables_that_only_this_machine_has_is_named(project):
@@ -127,6 +135,39 @@ def test_a_file_of_variables_that_only_tasks_may_read_is_named(project):
     (warning,) = warnings_of(project, "", {".env": "SHOP_DB=real"})
     assert warning.startswith("the file .env is not uploaded")
     assert warnings_of(project, "", {"r.yaml": f"{RECIPE}env_file: [.env]"}) == []
+
+
+NESTED = """
+from pathlib import Path
+from pydantic import BaseModel
+HERE = Path(__file__).resolve().parent
+class Storage(BaseModel):
+    upload_dir: Path = HERE / "uploads"
+    is_test: bool = not (HERE / "local.production").exists()
+class Settings(BaseModel):
+    storage: Storage = Storage()
+settings = Settings()
+"""
+
+
+def test_nested_settings_beside_the_folder_of_the_code_are_compared(project):
+    files = {
+        "r.yaml": "network: n\nsource: {project: ., path: backend, celery: tasks}",
+        "backend/tasks.py": f"{HEAD}sys.path.append('../common')\nimport shop_settings",
+        "common/shop_settings.py": NESTED,
+        "common/local.production": "",
+    }
+    warnings = warnings_of(project, "", files)
+    assert names_after("has other values of ", warnings) == ["storage"]
+    assert names_after("into a copy of the project: ", warnings) == [
+        "storage.upload_dir (common/uploads)"
+    ]
+
+
+def test_the_copy_has_the_import_path_of_the_recipe(project, tmp_path_factory):
+    folder = write(tmp_path_factory.mktemp("libraries"), {"on_each_host.py": ""})
+    files = {"r.yaml": f"{RECIPE}env: {{PYTHONPATH: {folder}}}"}
+    assert warnings_of(project, "import on_each_host", files) == []
 
 
 def test_an_import_path_into_the_project_leads_into_the_copy(project, monkeypatch):
