@@ -250,17 +250,31 @@ def body_text(value: Value, limit: int = _PREVIEW) -> str:
 
 
 def body_value(value: Value) -> Any:
-    """Return a body as a JSON value: the value itself, text (also if it is too deep), or base64 for bytes."""
+    r"""Return a body as a JSON value: the value itself, text, or base64 for bytes.
+
+    JSON that is too deep, or that has half a surrogate pair, stays text: no document could contain its value.
+
+    >>> [body_value(Value(body=text, content_type=JSON)) for text in (b'"\\u00e9"', b'"\\ud83d"')]
+    ['é', '"\\ud83d"']
+    """
     body, content_type = value.body, value.content_type
     if content_type in _JSON:
         try:
-            is_deep = decoding.depth(body) > decoding.MAX_DEPTH
-            return body.decode() if is_deep else json.loads(without_marks(body))
+            return _json_value(body)
         except ValueError:
             return body.decode(errors="replace")
     if content_type.startswith("text/"):
         return body.decode(errors="replace")
     return base64.b64encode(body).decode()
+
+
+def _json_value(body: bytes) -> Any:
+    if decoding.depth(body) > decoding.MAX_DEPTH:
+        raise ValueError(decoding.TOO_DEEP)
+    value = json.loads(without_marks(body))
+    if b"\\ud" in body.lower():
+        json.dumps(value, ensure_ascii=False).encode()  # raises for half a pair
+    return value
 
 
 MESSAGES = (
