@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Collection
 from contextlib import suppress
+from itertools import islice
 from pathlib import PurePath
 from typing import Any, Iterator
 
@@ -19,6 +20,8 @@ _STANDARD_LIBRARY = os.path.join(os.path.dirname(os.__file__), "")
 _DEPTH = 4
 _MOST_ITEMS = 1000
 """A longer list or dictionary holds data, not settings."""
+_MOST_VALUES = 2000
+"""Of one setting, only so many are read."""
 
 
 def setting_fields(project: str) -> dict[str, Any]:
@@ -29,7 +32,7 @@ def setting_fields(project: str) -> dict[str, Any]:
         name: module for name, module in list(sys.modules.items()) if _is_in(module, project)
     }
     for name, value in _settings(modules):
-        for inner_name, item in _plain_values(name, value, modules, _DEPTH):
+        for inner_name, item in islice(_plain_values(name, value, modules, _DEPTH), _MOST_VALUES):
             values.add((inner_name, repr(item)))
             if path := _path_of(inner_name, item):
                 paths.setdefault(inner_name, os.path.realpath(path))

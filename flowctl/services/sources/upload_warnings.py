@@ -43,6 +43,9 @@ class UploadWarnings:
         environ: dict[str, str] = {}
         for file in self._new_files:
             environ |= self._dotenv[file]
+        # The secrets of the recipe are not known here; those of the application stand in for them.
+        loaded = self._home.report.environ
+        environ |= {name: loaded[name] for name in self._spec.env if name in loaded}
         environ |= self._environ
         variables = {name for values in self._dotenv.values() for name in values}
         variables &= self._home.report.environ.keys()

@@ -1,10 +1,13 @@
 """What `plan` finds when it imports an application in a copy of its project."""
 
+import os
 from pathlib import Path
 
 import pytest
 
+from flowctl.model.networks.source import Source, SourceKind
 from flowctl.services.networks import python_flows
+from flowctl.services.sources.probes import probe
 from tests.projects import write
 
 HEAD = """
@@ -168,6 +171,19 @@ def test_the_copy_has_the_import_path_of_the_recipe(project, tmp_path_factory):
     folder = write(tmp_path_factory.mktemp("libraries"), {"on_each_host.py": ""})
     files = {"r.yaml": f"{RECIPE}env: {{PYTHONPATH: {folder}}}"}
     assert warnings_of(project, "import on_each_host", files) == []
+
+
+def test_a_secret_of_the_recipe_is_not_missing_in_the_copy(project):
+    recipe = f"{RECIPE}env: {{SHOP_KEY: {{secret: key}}}}\nenv_file: .env.production"
+    files = {".env": "SHOP_KEY=a", ".env.production": "A=1", "r.yaml": recipe}
+    warnings = warnings_of(project, "load_dotenv('.env')\nKEY = os.environ['SHOP_KEY']", files)
+    assert [text for text in warnings if "in a copy of the project" in text] == []
+
+
+def test_a_large_constant_is_read_only_in_part(project):
+    write(project, {"tasks.py": f"{HEAD}TABLE = [list(range(1000))] * 1000"})
+    source = Source(kind=SourceKind.PATH, path=str(project), celery="tasks")
+    assert 1000 < len(probe(source, os.environ).settings) < 3000
 
 
 def test_an_import_path_into_the_project_leads_into_the_copy(project, monkeypatch):
