@@ -57,6 +57,11 @@ def add(x: Any, y: Any = 0) -> Any:
     return x + y
 
 
+@app.task(name="echo")
+def echo(value: Any) -> Any:
+    return value
+
+
 @app.task(name="describe")
 def describe(*args: Any, **kwargs: Any) -> str:
     return ascii((args, kwargs))
@@ -94,6 +99,13 @@ def countdown(self: Any, left: int) -> list[Any]:
 def broken(path: str) -> None:
     write.delay("sent", path=path)
     raise OSError("no disk")
+
+
+@app.task(name="unwritable", bind=True)
+def unwritable(self: Any, path: str) -> str:
+    write.delay("sent", path=path)
+    self.backend._run().call["values"] = f"{path}.missing"  # as with a full disk
+    return "x" * (2 << 20)
 
 
 @app.task(name="refuse")

@@ -129,8 +129,10 @@ def _is_json(content_type: str) -> bool:
     return bare in ("", JSON) or bare.endswith("+json")
 
 
-def write_value(value: Any, limit: int, call: dict[str, Any]) -> tuple[str, bytes]:
-    """Return content type and body of a result."""
+def write_value(
+    value: Any, limit: int, call: dict[str, Any], lenient: bytes = b""
+) -> tuple[str, bytes]:
+    """Return content type and body of a result; see `write_json` for `lenient`."""
     content_type = JSON
     try:
         if type(value) is int:  # `encode` sets up an encoder each time, which takes longer
@@ -142,7 +144,7 @@ def write_value(value: Any, limit: int, call: dict[str, Any]) -> tuple[str, byte
         ):
             content_type, body = BYTES, bytes(value)
         else:
-            body = write_json(value, call)
+            body = write_json(value, call, lenient)
     except (TypeError, ValueError, RecursionError, OverflowError) as error:
         raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
     except OSError as error:
@@ -157,13 +159,20 @@ def has_files(body: bytes) -> bool:
     return MARK in body and body.count(MARK) > body.count(MARK + b':""')
 
 
-def write_json(value: Any, call: dict[str, Any]) -> bytes:
-    """Return a value as JSON; what is large, or not JSON, is written to files and replaced by references."""
+def write_json(value: Any, call: dict[str, Any], lenient: bytes = b"") -> bytes:
+    """Return a value as JSON; what is large, or not JSON, is written to files and replaced by references.
+
+    `lenient` is Celery's JSON of the value. It is used if that has NaN or half a surrogate pair.
+    """
     try:
         text = encode(value)
+        body = text.encode()
     except TypeError:
-        text = ""
-    body = text.encode()
+        text, body = "", b""
+    except ValueError:
+        if not lenient:
+            raise
+        text, body = "", lenient
     if body and len(body) <= LARGE and '"$flowctl_unset"' not in text:
         return body
     from flowctl.portable.formats import older_readers

@@ -135,6 +135,25 @@ def test_arguments_arrive_unchanged(tasks: Any, value: object, options: dict[str
     assert result.get(TIMEOUT) == ascii(((value,), {"key": value}))
 
 
+@pytest.mark.parametrize("odd", [float("nan"), float("inf"), "\ud800"], ids=ascii)
+def test_a_large_result_may_have_what_a_small_one_may(tasks: Any, odd: object) -> None:
+    rows = ["x" * (2 << 20), odd]
+    assert ascii(tasks.add.delay(rows, []).get(TIMEOUT)) == ascii(rows)
+    named = {"rows": rows[0], "odd": odd}
+    assert ascii(tasks.echo.delay(named).get(TIMEOUT)) == ascii(named)
+
+
+def test_a_chain_stops_at_a_result_that_cannot_be_stored(tasks: Any, tmp_path: Path) -> None:
+    notes = tmp_path / "notes"
+    first = tasks.unwritable.s(str(notes)).on_error(tasks.write.si("failed", path=str(notes)))
+    last = (first | tasks.write.si("next", path=str(notes))).delay()
+    until(lambda: len(lines(notes)) >= 2, "the errback and the task's own send have run")
+    calls = CLUSTER.session.control.store.traffic.calls
+    until(lambda: last.state == "FAILURE", "the chain has failed")
+    assert sorted(lines(notes)) == ["('failed',)", "('sent',)"]
+    assert not calls.ended_calls([call_id_of(last.id)])
+
+
 @pytest.mark.quick
 def test_a_serializer_that_is_not_accepted_is_not_decoded(tasks: Any) -> None:
     failure = ended(tasks.describe.apply_async((1,), serializer="unlisted").id).failure

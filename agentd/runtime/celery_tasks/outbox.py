@@ -21,19 +21,24 @@ if TYPE_CHECKING:
 
 HELD_FOR = 1.0
 """Seconds for which a send waits for the outcome of its call."""
+_TASK_ID = 6
+"""Its place among the fields of a send."""
 _CANVAS_MODULES = ("celery.backends.", "celery.app.builtins", f"{__package__}.backend")
 """They send the bodies of chords, errbacks and the members of groups."""
 
 
+def _is_after_function() -> bool:
+    """Return whether Celery's tracer sends: it has a state once the function has ended."""
+    return any(
+        frame.f_globals.get("__name__") == "celery.app.trace" and frame.f_locals.get("state")
+        for frame, _ in walk_stack(currentframe())
+    )
+
+
 def _is_for_canvas() -> bool:
-    """Return whether Celery sends to continue a canvas; its tracer has a state once the function has ended."""
-    for frame, _ in walk_stack(currentframe()):
-        module = frame.f_globals.get("__name__", "")
-        if module.startswith(_CANVAS_MODULES):
-            return True
-        if module == "celery.app.trace" and frame.f_locals.get("state"):
-            return True
-    return False
+    """Return whether Celery sends to continue a canvas."""
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_stack(currentframe()))
+    return any(module.startswith(_CANVAS_MODULES) for module in modules) or _is_after_function()
 
 
 class Outbox:
@@ -52,6 +57,8 @@ class Outbox:
         self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
         self._flushed: set[str] = set()
         """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
+        self._of_canvas: set[str] = set()
+        """The IDs of the tasks that Celery has sent after the end of the function."""
         self._reachable: set[str] = set()
         """The sockets for which the worker has a receiver."""
         self._lock = threading.RLock()
@@ -70,6 +77,8 @@ class Outbox:
             if self.is_immediate and len(body) <= LARGEST:
                 self._commit_alone(message, body)
                 return
+            if _is_after_function():
+                self._of_canvas.add(message.task_id)
             self._waiting.append((message, body))
             self._size += len(body)
             if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
@@ -101,6 +110,10 @@ class Outbox:
             if self.retry:
                 self._waiting.append((self.retry, encode(self.retry.value).encode()))
                 self.retry = None
+
+    def without_canvas(self, sends: list[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
+        """Return the sends of a report without the next step of a chain, and the tasks that are linked to a success."""
+        return [send for send in sends if send[_TASK_ID] not in self._of_canvas]
 
     def raise_refusal(self) -> None:
         """Raise the error of the first immediate send that the worker has refused."""

@@ -41,8 +41,9 @@ def outcome_of(
         with suppress(TypeError, ValueError, RecursionError):
             body = tagged.dumps(value).encode()
     if len(body) > LARGE:
-        data = json.loads(body) if content_type == JSON else body
-        content_type, body = write_value(data, limit, stored.call)
+        is_json = content_type == JSON
+        data = json.loads(body) if is_json else body
+        content_type, body = write_value(data, limit, stored.call, body if is_json else b"")
     if stored.entries or state != states.SUCCESS:  # also none show that Celery knows the failure
         stored.call["report"]["entries"] = stored.end()
     return Outcome(content_type, body)

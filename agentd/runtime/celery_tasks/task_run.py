@@ -26,7 +26,7 @@ from ..console import flush
 from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
 from ..interrupts import GRACE, CallCancelled
 from ..outcome_frames import send_outcome
-from ..values import Outcome, encode
+from ..values import Fault, Outcome, encode
 from ..wire import INTERRUPTED
 from .alarms import alarms, in_real_thread
 from .backend import StoredByTask
@@ -103,9 +103,14 @@ class TaskRun:
 
     def _end(self, value: Any, state: str) -> Outcome:
         """Add the sends to the report of the call, and return its result."""
-        self._call.setdefault("report", {}).update(self.outbox.close())
+        report = self._call.setdefault("report", {})
+        report.update(self.outbox.close())
         limit, has_backend = self._owner.frame_cap, self._owner.has_backend
-        return outcome_of(self.stored, value, state, limit, has_backend=has_backend)
+        try:
+            return outcome_of(self.stored, value, state, limit, has_backend=has_backend)
+        except Fault:  # the call fails after all, and its retry continues the canvas
+            report["sends"] = self.outbox.without_canvas(report.get("sends", []))
+            raise
 
     def _raise(self, error: BaseException, traceback: str) -> NoReturn:
         if traceback:  # Celery has cleared the frames, or replaced the exception

@@ -77,7 +77,7 @@ class ValueWriter:
     def _shrink(self, value: Any, body: bytes, depth: int) -> Any:
         """Store large JSON. Small members of an object stay, for the cockpit and for keys such as `limit`."""
         if isinstance(value, dict) and len(value) <= _MOST_MEMBERS and depth < 3:
-            texts = {key: self._encode(item).encode() for key, item in value.items()}
+            texts = self._members(value)
             large = {key: text for key, text in texts.items() if len(text) > SMALL}
             rest = len(body) - sum(map(len, large.values()))
             if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
@@ -92,6 +92,13 @@ class ValueWriter:
             reference[HAS_MARKS] = True
         inside = [{KEY: other} for other in ids_in(body)]
         return {**reference, "inside": inside} if inside else reference
+
+    def _members(self, value: dict[Any, Any]) -> dict[Any, bytes]:
+        """Return the JSON of each member; none if one has NaN, as a result of Celery may."""
+        try:
+            return {key: self._encode(item).encode() for key, item in value.items()}
+        except ValueError:
+            return {}
 
     def _reference(self, value: Any) -> Any:
         if is_numpy_number(value):

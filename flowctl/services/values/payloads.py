@@ -141,7 +141,9 @@ def self_contained(control: Control, value: Value) -> Value:
     if whole and whole["type"] == "bytes":
         return Value(b"".join(content(control, value)[1]), BYTES)
     with _reader(control) as reader:
-        body = _encode(reader.load_json(value.body, with_data=True)).encode()
+        body = _encode(reader.load_json(value.body, with_data=True)).encode(
+            errors="backslashreplace"
+        )
     return Value(body, value.content_type)
 
 
