@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import subprocess
 import sys
 from pathlib import Path
@@ -13,15 +14,22 @@ def environment(name: str, *requirements: str, interpreter: str = sys.executable
     """Return the folder of the programs of an environment, made if it is missing or has other packages."""
     folder = BUILD / name
     made, packages = folder / ".made", "\n".join(requirements)
-    if not made.exists() or made.read_text() != packages:
-        uv, python = Path(sys.executable).with_name("uv"), folder / "bin" / "python"
-        subprocess.run([uv, "venv", "-q", "--clear", "--python", interpreter, folder], check=True)
-        subprocess.run(
-            [uv, "pip", "install", "-q", "--compile-bytecode", "--python", python, *requirements],
-            check=True,
-        )
-        made.write_text(packages)
+    BUILD.mkdir(exist_ok=True)
+    with (BUILD / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # tests in other processes may need it, too
+        if not made.exists() or made.read_text() != packages:
+            _install(folder, interpreter, requirements)
+            made.write_text(packages)
     return folder / "bin"
+
+
+def _install(folder: Path, interpreter: str, requirements: tuple[str, ...]) -> None:
+    uv, python = Path(sys.executable).with_name("uv"), folder / "bin" / "python"
+    subprocess.run([uv, "venv", "-q", "--clear", "--python", interpreter, folder], check=True)
+    subprocess.run(
+        [uv, "pip", "install", "-q", "--compile-bytecode", "--python", python, *requirements],
+        check=True,
+    )
 
 
 def added_packages(folder: Path, requirements: str) -> dict[str, str]:
