@@ -506,3 +506,10 @@ def test_a_child_program_of_a_local_run_sends_to_no_cluster(
     done = cluster.invoke("run", str(recipe), "--local", "-i", "celery.start={}")
     assert done.returncode == 0, done.stderr
     assert "programs that tasks started have sent calls to parent.celery.job" in done.stderr
+
+
+def test_renaming_the_processor_of_a_queue_is_warned_of(tasks: Any, cluster: Cluster) -> None:
+    renamed = cluster.invoke("rename", "processor", "renamed/mail-bulk", "post")
+    cluster.flowctl("rename", "processor", "renamed/post", "mail-bulk")
+    assert "its sends fail until its code names the queue post" in renamed.stderr
+    assert tasks.add.apply_async((1,), queue="mail.bulk").get(TIMEOUT) == 1

@@ -16,7 +16,7 @@ from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.access import accounts
-from flowctl.services.cluster import health
+from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, renaming
 
@@ -50,6 +50,12 @@ def processor(
         network = renaming.rename_processor(control, name, new)
         message = f"processor {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
+        if application := processors.find(control, f"{network}/{new}").spec.source.application:
+            print_message(
+                session.flags,
+                f"warning: {application} sends by the name of the queue, so its sends fail until "
+                f"its code names the queue {new}; `flowctl undo` restores the name",
+            )
         warn_of_order(session, control, began)
         if wait:
             await_network(session, control, network, since, limit)
