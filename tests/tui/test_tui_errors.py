@@ -32,12 +32,18 @@ def failed(home: Home) -> Home:
     return home
 
 
+async def open_errors(screen: Screen) -> None:
+    def has_group() -> bool:
+        return ["parse.do", "KeyError", "3"] in (line.split()[:3] for line in screen.content())
+
+    screen.main_screen.command_line.run("errors")
+    await screen.until(has_group, "the row of the three failures")
+    await screen.until_shows("3 failures")
+
+
 def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
-        screen.main_screen.command_line.run("errors")
-        await screen.until_shows("3 failures")
-        row = next(line for line in screen.content() if "KeyError" in line)
-        assert row.split()[:3] == ["parse.do", "KeyError", "3"]
+        await open_errors(screen)
         await screen.press("/", *"KeyError", "enter", "enter")
         await screen.until_shows("3 calls")
         await screen.press("escape")
@@ -53,8 +59,7 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
 @pytest.mark.slow
 def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     async def play(screen: Screen) -> None:
-        screen.main_screen.command_line.run("errors")
-        await screen.until_shows("3 failures")
+        await open_errors(screen)
         await screen.press("/", *"KeyError", "enter", "Q")
         await screen.until_shows("flowctl -n shop errors retry --socket parse.do --type KeyError")
         await screen.press("y")
@@ -73,8 +78,7 @@ def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) 
     cancellations.cancel_run(failed.control, f"{1:032x}")
 
     async def play(screen: Screen) -> None:
-        screen.main_screen.command_line.run("errors")
-        await screen.until_shows("3 failures")
+        await open_errors(screen)
         await screen.press("/", *"KeyError", "enter", "Q", "y")
         await screen.until_shows("2 calls retried; 1 call of cancelled runs skipped")
 
@@ -86,8 +90,7 @@ def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) 
 @pytest.mark.slow
 def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
     async def play(screen: Screen) -> None:
-        screen.main_screen.command_line.run("errors")
-        await screen.until_shows("3 failures")
+        await open_errors(screen)
         await screen.press("/", *"ValueError", "enter", "D")
         await screen.until_shows("type parse.do ValueError to confirm")
         await screen.type("parse.do ValueError")

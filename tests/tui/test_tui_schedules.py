@@ -32,6 +32,7 @@ def test_next_runs_and_paused_schedules_are_shown(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":cron")
         await screen.until_shows("2 schedules")
+        await screen.until_shows("parse.tick")
         tick = next(line for line in screen.lines() if "parse.tick" in line)
         assert "cron 30 2 * * * Europe/Berlin" in tick
         assert "2026-03-30 00:30:00" in tick

@@ -63,6 +63,7 @@ def test_side_panel_scrolls_and_opens(busy: Home) -> None:
         await screen.until_gone("desired   ")
         await screen.press(",")
         await screen.until_shows("desired   ")
+        await screen.until_shows("enrich describe")
         y = next(n for n, row in enumerate(screen.lines()) if "enrich describe" in row)
         await screen.pilot.click(offset=(5, y))
         await screen.until(
