@@ -57,7 +57,7 @@ class OnFlowctl:
     def __init__(self, stack: ExitStack, home: Path, **urls: str) -> None:
         self.marks, self._project = Marks(home / "race"), home / "project"
         self._project.mkdir()
-        for name in ("on_celery.py", "work.py"):
+        for name in ("on_celery.py", "pacing.py", "work.py"):
             shutil.copy(HERE / name, self._project)
         (self._project / "requirements.txt").write_text(PACKAGES["celery"][0])
         env = {
