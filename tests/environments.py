@@ -14,7 +14,7 @@ def environment(name: str, *requirements: str, interpreter: str = sys.executable
     """Return the folder of the programs of an environment, made if it is missing or has other packages."""
     folder = BUILD / name
     made, packages = folder / ".made", "\n".join(requirements)
-    BUILD.mkdir(exist_ok=True)
+    folder.parent.mkdir(parents=True, exist_ok=True)
     with (BUILD / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # tests in other processes may need it, too
         if not made.exists() or made.read_text() != packages:
