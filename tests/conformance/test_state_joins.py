@@ -16,6 +16,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
 from tests.stores import NOON, apply, call, empty, finished_commit, message, outgoing, shop
@@ -205,6 +206,30 @@ def test_the_values_of_a_removed_socket_wait_for_its_return(store: Store) -> Non
     assert store.traffic.left_values.counts([SOCKET]) == {}
     assert status(store, "l1") is CallStatus.WAITING
     assert arrive(store, "r1", "right", "left", "right")
+
+
+def test_postgres_looks_for_left_values_without_reading_the_waiting_ones(postgres_empty_url):
+    store = open_store(postgres_empty_url)
+    store.migrate()
+    apply(store, shop())
+    values = [arrival(f"v{number}", "a", "a", "b", key=str(number)) for number in range(2000)]
+    store.traffic.joins.arrive(values)
+    left_values = store.traffic.left_values
+    database = left_values.database
+
+    def rows_read() -> int:
+        query = "SELECT sum(seq_tup_read + idx_tup_fetch) FROM pg_stat_xact_user_tables"
+        return database.execute(query).fetchone()[0]
+
+    def cost() -> int:
+        database.execute("ANALYZE")
+        before = rows_read()
+        assert left_values.counts([SOCKET, "shop.unroutable", "flowctl.lost"]) == {}
+        return rows_read() - before
+
+    rows = database.run(cost, Mode.WRITE)
+    store.close()
+    assert rows < 100
 
 
 def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:

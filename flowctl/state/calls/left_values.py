@@ -27,7 +27,10 @@ from flowctl.state.db.traffic_tables import SlotRow
 from flowctl.state.networks.removal import IS_LEFT, end_waits, forget_used_values
 
 _IS_REMOVED = "NOT EXISTS (SELECT 1 FROM socket WHERE socket.queue = {0})"
-_COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE {_IS_REMOVED} AND socket = {{0}} AND {IS_LEFT} GROUP BY socket"
+# With MIN, Postgres uses the index although all values may belong to one socket.
+_HAS_VALUES = "(SELECT MIN(socket) FROM slot WHERE socket >= {0}) = {0}"
+_REMOVED_WITH_VALUES = f"SELECT {{0}} WHERE {_IS_REMOVED} AND {_HAS_VALUES}"
+_COUNT = f"SELECT socket, COUNT(*) FROM slot WHERE socket = {{0}} AND {IS_LEFT} GROUP BY socket"
 _IS_WAITING = f"(SELECT status FROM call WHERE id = call_id) = '{CallStatus.WAITING}'"
 _WAITING = (
     f"SELECT socket, COUNT(*) FROM slot WHERE socket = {{0}} AND {_IS_WAITING} GROUP BY socket"
@@ -40,7 +43,9 @@ class LeftValues(Repository):
     @reading
     def counts(self, queues: Iterable[str]) -> dict[str, int]:
         """Return the number of values for each of these queues that has any."""
-        return dict(look_up(self.database, _COUNT, [(queue,) for queue in set(queues)]))
+        # In one statement, Postgres would count the values of existing sockets, too.
+        removed = look_up(self.database, _REMOVED_WITH_VALUES, [(queue,) for queue in set(queues)])
+        return dict(look_up(self.database, _COUNT, removed))
 
     @reading
     def count_if_removed(self, sockets: Iterable[str]) -> dict[str, int]:
