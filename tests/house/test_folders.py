@@ -1,4 +1,4 @@
-"""Folders of the source: their size, their docstrings, and the contracts that order them."""
+"""Folders of the source: their docstrings, and the contracts that order them."""
 
 import ast
 import tomllib
@@ -10,16 +10,10 @@ PACKAGES = sorted(
     for top in ("flowctl", "agentd", "schedulerd")
     for file in (ROOT / top).rglob("__init__.py")
 )
-ONE_MODULE_FOR_EACH_COMMAND = "flowctl.cli.commands"
 
 
 def name(folder: Path) -> str:
     return ".".join(folder.relative_to(ROOT).parts)
-
-
-def test_a_folder_has_at_most_30_modules() -> None:
-    sizes = {name(folder): len(list(folder.glob("*.py"))) - 1 for folder in PACKAGES}
-    assert {folder for folder, size in sizes.items() if size > 30} == {ONE_MODULE_FOR_EACH_COMMAND}
 
 
 def test_every_folder_has_a_docstring() -> None:

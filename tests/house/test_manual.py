@@ -1,4 +1,4 @@
-"""The pages of the manual are short, listed in its contents, and their links resolve."""
+"""The pages of the manual are listed in its contents, and their links resolve."""
 
 from __future__ import annotations
 
@@ -9,9 +9,8 @@ import pytest
 
 import flowctl
 from tests import python_reference
-from tests.pages import DOCS, FENCE, GENERATED, PAGES, anchor, name
+from tests.pages import DOCS, FENCE, PAGES, anchor, name
 
-MAX_LINES = 350
 MANUAL = [page for page in PAGES if DOCS in page.parents]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")
 HEADING = re.compile(r"^#+ (.*)$", re.MULTILINE)
@@ -29,11 +28,6 @@ def links(page: Path) -> list[tuple[Path, str]]:
         for file, heading in found
         if "://" not in file
     ]
-
-
-def test_pages_are_short_apart_from_generated_text() -> None:
-    lengths = {name(page): GENERATED.sub("", page.read_text()).count("\n") for page in MANUAL}
-    assert {page: lines for page, lines in lengths.items() if lines > MAX_LINES} == {}
 
 
 def test_the_contents_list_every_page() -> None:

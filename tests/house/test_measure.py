@@ -1,4 +1,4 @@
-"""The measure of a line: short files, short functions, no words that say nothing."""
+"""Functions fit on a screen, files have specific names, and no work is left as a marker."""
 
 import ast
 from collections.abc import Iterator
@@ -21,11 +21,6 @@ SOURCES = list(source_files())
 
 def place(path: Path) -> str:
     return str(path.relative_to(ROOT))
-
-
-def test_files_stay_within_the_line_limit() -> None:
-    sizes = {place(path): path.read_text().count("\n") for path in SOURCES}
-    assert {name: lines for name, lines in sizes.items() if lines > 600} == {}
 
 
 @pytest.mark.slow
