@@ -404,7 +404,7 @@ RULES: dict[str, Rule] = {
             "develop": "INSERT, DELETE",
             "administer": "INSERT, DELETE",
             "agent": "INSERT",
-            "scheduler": "INSERT, DELETE",
+            "scheduler": "INSERT, UPDATE (written_by), DELETE",
         },
         limits={
             "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({NO_PERSON} OR {_EVENTS})"
