@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.compositions import Composition
     from flowctl.portable.tasks.handles import Handle
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 __all__ = [
     "App",
     "Approved",

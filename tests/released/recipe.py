@@ -12,6 +12,7 @@ from tests.released.table import Release
 from tests.released.work import DELAY, NETWORK, is_since, merged, work_of
 
 FUNCTIONS = Path(__file__).with_name("functions.py")
+STEPS = Path(__file__).with_name("steps.py")
 
 
 def write_recipe(release: Release, folder: Path) -> Path:
@@ -21,6 +22,10 @@ def write_recipe(release: Release, folder: Path) -> Path:
     processors = {"work": _work(release), "stopped": _stopped(release)}
     if is_since(release, "0.4.0"):
         processors["review"] = {"type": "approval", "sockets": {"claim": {}}}
+    if is_since(release, "0.6.0"):
+        shutil.copy(STEPS, folder / "project")
+        processors["steps"] = _steps()
+        processors["approvals"] = {"type": "approval", "sockets": {"check": {}}}
     plugs = [plug for work in work_of(release) for plug in work.plugs]
     recipe = {"version": 1, "network": NETWORK, "processors": processors, "plugs": plugs}
     file = folder / "recipe.yaml"
@@ -40,6 +45,15 @@ def _work(release: Release) -> dict[str, Any]:
     if is_since(release, "0.2.0"):
         processor["env"] = {"TOKEN": {"secret": "token"}}
     return processor
+
+
+def _steps() -> dict[str, Any]:
+    return {
+        "source": {"project": "project", "module": "steps", "dependencies": "none"},
+        "typed": True,
+        "retry": {"max": 1, "backoff": f"{DELAY}s"},
+        "sockets": {name: name for name in ("receive", "price", "bill", "page")},
+    }
 
 
 def _stopped(release: Release) -> dict[str, Any]:

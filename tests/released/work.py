@@ -287,6 +287,40 @@ WORK = (
         later_runs=["tagged 23"],
         results={"work.tagged": [46]},
     ),
+    Work(
+        name="a paused task",
+        since="0.6.0",
+        sockets={"halted": "double"},
+        while_down=[("pause", "work.halted"), ("send", "work.halted", "24")],
+        queued={"work.halted": 1},
+        resume=[("resume", "work.halted")],
+        later_runs=["halted 24"],
+        results={"work.halted": [48]},
+    ),
+    Work(
+        name="a composition that waits for a retry in its map and for an approval",
+        since="0.6.0",
+        while_up=[("send", "steps.receive", "25")],
+        earlier_runs=["receive 25", "price 25", "price 26"],
+        queued={"steps.price": 1, "approvals.check": 1},
+        held={"approvals.check": 1},
+        later_runs=["price 25", "bill [[50, 52], 25]"],
+        results={
+            "steps.receive": [127],
+            "steps.price": [50, 52],
+            "approvals.check": [25],
+            "steps.bill": [127],
+        },
+    ),
+    Work(
+        name="a loop of compositions, whose third round waits for a retry",
+        since="0.6.0",
+        while_up=[("send", "steps.page", "1")],
+        earlier_runs=["page 1", "page 2", "page 3"],
+        queued={"steps.page": 1},
+        later_runs=["page 3", "page 4"],
+        results={"steps.page": [4, 4, 4, 4]},
+    ),
 )
 
 
