@@ -11,8 +11,6 @@ from flowctl.errors import StateDenied
 if TYPE_CHECKING:
     from flowctl.services.control import Control
 
-OLDER_INTERVAL = 10.0
-"""Seconds between checks for processes of the previous release."""
 OVERDUE = 1.0
 """Seconds after its time from which a timer counts as neglected by the scheduler."""
 SOON = 10.0
@@ -30,8 +28,6 @@ class Lookout:
         self._clock = clock
         self._calm_until = -inf
         self._wary_until = -inf
-        self._has_older = False
-        self._older_due = -inf
 
     @property
     def is_calm(self) -> bool:
@@ -52,12 +48,9 @@ class Lookout:
 
     def _check(self, control: Control) -> None:
         now = self._clock.monotonic()
-        if now >= self._older_due:
-            self._has_older = control.store.upgrades.has_older_processes()
-            self._older_due = now + OLDER_INTERVAL
         if _are_timers_neglected(control):
             self._wary_until = now + WARY_FOR
-        is_calm = not self._has_older and now >= self._wary_until
+        is_calm = now >= self._wary_until
         self._calm_until = now + VALID_FOR if is_calm else -inf
 
     def lose_sight(self) -> None:

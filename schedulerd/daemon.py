@@ -133,7 +133,7 @@ class Daemon:
             SchemaMismatch: a later migration of the database excludes this program.
         """
         self._wait_for_schema()
-        self._heartbeat.send()  # before the lease: a leader without a record counts as one of 0.5.0
+        self._heartbeat.send()  # before the lease, so that every leader has a record
         self._set_timer()
         notify(READY)
         self._timer.start()

@@ -49,8 +49,6 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Select the cluster of the agent; see `agentd.execution.cluster_variables`."""
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
-    watches_queues: bool = False
-    """Workers of 0.5.0 end when they are idle only if this is set."""
 
     def has_project(self, generation: int) -> bool:
         """Return whether `paths` has the project of a generation; true for other sources."""

@@ -281,7 +281,6 @@ def _supervise(
         state.must_stop
         or ending
         or worker.is_foreign
-        or _is_too_old(state, worker)
         or (_is_built(state) and worker.is_superseded)
         or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
     ):
@@ -300,12 +299,6 @@ def _supervise(
 def _is_built(state: DeploymentState) -> bool:
     """Return whether the environment of a new version is ready."""
     return state.outdated and state.environment_version == state.version
-
-
-def _is_too_old(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a worker of 0.4.0 would run only the canary; the migration cannot find every one."""
-    assignment, report = state.assignment, worker.report
-    return bool(assignment and assignment.canary and report and report.canary is None)
 
 
 def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:

@@ -86,14 +86,10 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     """The generation that the executors serve; -1 in its last report."""
     project_generation: int = -1
     """That of the project files that its executors load; -1 if it cannot change to other files."""
-    assigns_gpus: bool = False
-    """Agents of 0.5.0 replace a worker with GPUs that does not report this."""
-    runs_containers: bool = False
-    """Agents of 0.5.0 replace a worker with containers that does not report this."""
     is_idle: bool = False
     """Whether it ends because it had no calls for a while."""
-    canary: str | None = None
-    """The rollout whose canary it has loaded or cannot run; None from workers of 0.4.0, which run only one side."""
+    canary: str = ""
+    """The rollout whose canary it has loaded or cannot run."""
     canary_error: str = ""
     call_report: CallReport | None = None
 

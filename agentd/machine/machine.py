@@ -344,7 +344,7 @@ class Machine:
             status=_worker_status(worker),
             generation=version.generation,
             requested_restarts=version.restarts,
-            canary=(report and report.canary) or "",
+            canary=report.canary if report else "",
             canary_error=report.canary_error[:MAX_REASON] if report else "",
             call_report=report.call_report if report else None,
         )

@@ -12,7 +12,7 @@ from flowctl.portable.tasks import sending
 
 from .origins import may_act_for_running_call
 from .running_call import own_call
-from .values import Fault, Outcome, encode, has_older_readers, write_json
+from .values import Fault, Outcome, encode, write_json
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
@@ -122,10 +122,6 @@ class Sends(sending.Dispatcher):
 
         if not hasattr(composition, "tree"):
             raise Fault("result", "the result is a chain without its arguments; add .s(...)")
-        if has_older_readers(call):
-            raise Fault(
-                "send", "workers of 0.5.0 would misread a composition; complete the upgrade first"
-            )
         if (count := sum(1 for _ in steps_of(composition.tree))) > MOST_SENDS:
             raise Fault(
                 "TooLarge",

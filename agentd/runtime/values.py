@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import json
-import os
 from typing import Any, NoReturn
 
 JSON, BYTES = "application/json", "application/octet-stream"
@@ -165,26 +164,15 @@ def write_json(value: Any, call: dict[str, Any], lenient: bytes = b"") -> bytes:
     `lenient` is Celery's JSON of the value. It is used if that has NaN or half a surrogate pair.
     """
     try:
-        text = encode(value)
-        body = text.encode()
+        body = encode(value).encode()
     except TypeError:
-        text, body = "", b""
+        body = b""
     except ValueError:
         if not lenient:
             raise
-        text, body = "", lenient
-    if body and len(body) <= LARGE and '"$flowctl_unset"' not in text:
+        body = lenient
+    if body and len(body) <= LARGE:
         return body
-    from flowctl.portable.formats import older_readers
     from flowctl.portable.formats.value_files import ValueWriter
 
-    with older_readers.known_by(lambda: has_older_readers(call)):
-        return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)
-
-
-def has_older_readers(call: dict[str, Any]) -> bool:
-    """Return whether workers of 0.5.0 may read what a call sends."""
-    from flowctl.portable.formats.older_readers import MARKER
-
-    folder = call.get("values") or ""
-    return bool(folder) and os.path.exists(os.path.join(folder, MARKER))
+    return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)

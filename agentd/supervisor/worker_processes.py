@@ -270,7 +270,6 @@ class WorkerProcesses:
             cache=str(self._settings.paths.cache),
             cluster_variables=cluster_variables.offered_to(spec, self._settings),
             wakeup_pipe=str(self._path(command.name, "bell")),
-            watches_queues=True,
         )
         write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path

@@ -77,8 +77,6 @@ class AssignmentWatcher:
         """The position that was confirmed last, and when."""
         self._on_error = on_error
         self._backups = BackupReporter(control, identity)
-        self.on_check: Callable[[Assignment | None], None] = lambda _assignment: None
-        """Called in this thread at each check, and before an assignment is reported."""
         self.has_leases: Callable[[], bool] = lambda: True
         """Returns whether the worker may have leases to renew."""
         self.agent = AgentSigns(
@@ -127,7 +125,6 @@ class AssignmentWatcher:
             self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
             if self._must_look():
                 self._follow()
-                self.on_check(self._last)
             self._save_tasks()
         except Unavailable as error:
             self._report(str(error))
@@ -188,7 +185,6 @@ class AssignmentWatcher:
         prepared, self._prepared = self._prepared, None
         is_current = prepared is not None and prepared[0] == revision and not wakeups
         assignment = prepared[1] if prepared and is_current else self._read()
-        self.on_check(assignment)
         self._backups.answer(assignment)
         self._follow_ends()  # first: new queues are missing while no scheduler declares them
         self._is_declaring = assignment is not None and not self._provide(assignment)

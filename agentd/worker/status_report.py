@@ -183,8 +183,6 @@ class StatusReporter:
                 restarts=view.restarts,
                 executor_generation=self.executor_generation,
                 project_generation=self.project_generation,
-                assigns_gpus=True,
-                runs_containers=True,
                 calls=self._calls,
                 failed=self._failed,
                 at=view.at,

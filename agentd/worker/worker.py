@@ -27,7 +27,6 @@ from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors.loaded_files import LoadedCode
-from agentd.worker.executors.older_marker import OlderMarker
 from agentd.worker.executors.paused_calls import withdraw_paused
 from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer, idle_tick
@@ -108,7 +107,6 @@ class Worker:
         self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
-        self._watcher.on_check = OlderMarker(control, self._identity).follow
         self._watcher.has_leases = self._has_calls
         self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._committer = self._make_committer(control)

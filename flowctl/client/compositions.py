@@ -13,7 +13,6 @@ from flowctl.model.networks.flow import Socket
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.steps import Step, describe, steps_of
 from flowctl.services.calls.calls import sendable
-from flowctl.services.cluster import older_workers
 from flowctl.services.control import Control
 
 
@@ -44,10 +43,7 @@ def canvas_of(
 
     Raises:
         NotFound: a task is not applied.
-        Refused: workers of 0.5.0 run.
     """
-    if older_workers.exist(control):
-        older_workers.refuse(control, "misread the steps of a composition")
     sockets = {step.target: find(step.target) for step in steps_of(composition.tree)}
 
     def write(step: Step) -> bytes:

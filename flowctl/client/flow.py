@@ -85,7 +85,7 @@ class Flow:
         """Open the connections without `with`; call `close` at the end.
 
         Raises:
-            SchemaMismatch: the database is older than 0.5.0, or a later migration excludes this program.
+            SchemaMismatch: the database is older than 0.6.0, or a later migration excludes this program.
         """
         self._session.open()
         return self

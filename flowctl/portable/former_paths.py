@@ -1,6 +1,6 @@
 """Keeps the module paths of 0.5.0, such as `flowctl.portable.tables`, which are now in folders.
 
-Library entries import them, and so does a flowctl 0.5.0 in the environment of an executor.
+Stored library entries import them, and so does a flowctl 0.5.0 in the environment of an executor.
 """
 
 from __future__ import annotations

@@ -117,7 +117,7 @@ class Schema(Repository):
         return all(needs(name) <= required_version() for (name,) in names)
 
     def accept_older(self, version: int) -> bool:
-        """Adapt the queries to this version if it is that of 0.5.0, and return whether it is."""
+        """Adapt the queries to this version if it is that of 0.6.0, and return whether it is."""
         self.database.is_older = version == OLDEST_SCHEMA
         return self.database.is_older
 

@@ -316,7 +316,7 @@ class Store:
                 raise
 
     def check_for_sender(self) -> None:
-        """Check the schema version for a sender, which also works with that of 0.5.0.
+        """Check the schema version for a sender, which also works with that of 0.6.0.
 
         Raises:
             SchemaMismatch: the schema is older than that, or a later migration excludes this program.
@@ -326,11 +326,6 @@ class Store:
         except SchemaMismatch as error:
             if not self._schema.accept_older(error.found):
                 raise
-
-    @property
-    def is_older(self) -> bool:
-        """Whether `check_for_sender` has found the schema of 0.5.0, and no query since then a newer one."""
-        return self._schema.database.is_older
 
     def revision(self) -> int:
         """Return a number that increases with every change of the desired state."""

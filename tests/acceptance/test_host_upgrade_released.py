@@ -127,7 +127,7 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
         assert store.schema()[0] < schema.required_version()
         with Load(hosts, "upgrade").send_load(cluster.env, released) as load:
             unconfirmed = cluster.invoke("host", "upgrade")
-            assert "applications first" in unconfirmed.stderr
+            assert "applications need a client" in unconfirmed.stderr
             assert unconfirmed.returncode == 2
             unprepared = cluster.invoke("host", "upgrade", "@all", "127.0.0.1:1", "-y")
             assert "not migrated" in unprepared.stderr

@@ -1,4 +1,4 @@
-"""`db migrate` refuses real daemons and workers of 0.4.0, until its advice has been followed."""
+"""`db migrate` refuses real daemons and workers of 0.5.0, until its advice has been followed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ processors:
 
 @pytest.fixture
 def old(tmp_path: Path) -> PreviousRelease:
-    return PreviousRelease(tmp_path / "old", RELEASE["0.4.0"])
+    return PreviousRelease(tmp_path / "old", RELEASE["0.5.0"])
 
 
 @pytest.fixture
@@ -64,20 +64,20 @@ def test_daemons_are_refused_until_they_have_stopped(
         assert refused.returncode == 5, refused.stderr
         kinds = re.findall(r"^ +(\w+) .*, release (.*)$", refused.stderr, re.MULTILINE)
         assert kinds == [
-            ("scheduler", "before 0.5.0"),
-            ("agent", "0.4.0"),
-            ("worker", "before 0.5.0"),
+            ("scheduler", "before 0.6.0"),
+            ("agent", "0.5.0"),
+            ("worker", "before 0.6.0"),
         ]
         assert "flowctl down" in refused.stderr
     assert old.flowctl(cluster.env, "call", "shop/p.double", "2").strip() == "4"
     cluster.flowctl("down")
-    assert "0040_" in cluster.invoke("db", "migrate").stderr
+    assert "0044_" in cluster.invoke("db", "migrate").stderr
 
 
 def test_a_worker_that_outlived_the_upgrade_to_the_next_release_is_refused(
     old: PreviousRelease, cluster: Cluster, tmp_path: Path
 ) -> None:
-    following = PreviousRelease(tmp_path / "following", RELEASE["0.5.0"])
+    following = PreviousRelease(tmp_path / "following", RELEASE["0.6.0"])
     old.flowctl(cluster.env, "db", "migrate")
     start(old, cluster, "s1", "schedulerd")
     start(old, cluster, "a1", "agentd")
@@ -88,7 +88,7 @@ def test_a_worker_that_outlived_the_upgrade_to_the_next_release_is_refused(
     start(following, cluster, "s1", "schedulerd")
     start(following, cluster, "a1", "agentd", "--stop-workers")
     until(
-        lambda: "0.5.0" in following.flowctl(cluster.env, "ls", "agents", "-o", "json"),
+        lambda: "0.6.0" in following.flowctl(cluster.env, "ls", "agents", "-o", "json"),
         "the agent runs",
     )
 

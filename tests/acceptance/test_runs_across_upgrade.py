@@ -1,14 +1,15 @@
-"""Runs that the previous release has begun complete after the upgrade, also while its workers still serve a part."""
+"""Runs that an earlier release has begun complete after the upgrade, also while its workers still serve a part."""
 
+import json
 from collections import Counter
 
 import pytest
 
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, Daemon, until
 from tests.network_driver import STEPS, stage
-from tests.previous_release import PreviousRelease
+from tests.previous_release import PREVIOUS, PreviousRelease
+from tests.released.table import RELEASES
 
 pytestmark = pytest.mark.slow("releases")
 
@@ -44,13 +45,20 @@ PLUGS = [
 ]
 
 
-@pytest.mark.parametrize("restarted", ["early paused last", "last", "early paused"])
-def test_gathers_joins_and_streams_complete(tmp_path, restarted):
-    previous = PreviousRelease(tmp_path / "previous")
+@pytest.mark.parametrize(
+    ("version", "restarted"),
+    [("0.5.0", ""), (PREVIOUS.version, "last"), (PREVIOUS.version, "early paused")],
+)
+def test_gathers_joins_and_streams_complete(tmp_path, version, restarted):
+    (release,) = (release for release in RELEASES if release.version == version)
+    previous = PreviousRelease(tmp_path / "previous", release)
+    agent = ["agentd", "--cpus", "4"]
+    if release != PREVIOUS:
+        agent.append("--stop-workers")
     cluster = Cluster(tmp_path / "home")
     previous.flowctl(cluster.env, "db", "migrate")
     try:
-        for name, words in {"s1": ["schedulerd"], "a1": ["agentd", "--cpus", "4"]}.items():
+        for name, words in {"s1": ["schedulerd"], "a1": agent}.items():
             command = [*previous.python, "-m", *words, "--name", name]
             log = cluster.settings.paths.logs / f"{name}.log"
             cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
@@ -71,7 +79,7 @@ def test_gathers_joins_and_streams_complete(tmp_path, restarted):
 
 def begin_runs(previous, net):
     def command(*words):
-        previous.flowctl(net.cluster.env, "-n", net.name, *words)
+        return previous.flowctl(net.cluster.env, "-n", net.name, *words)
 
     sockets = {"early": EARLY, "paused": dict.fromkeys(("cell", "right"), "tenfold"), "last": LAST}
     processors = {
@@ -85,9 +93,8 @@ def begin_runs(previous, net):
     command("send", "early.fork", "2")
 
     def recorded():
-        # A filter by name needs tables that only the migration adds.
-        calls = net.control.store.traffic.calls.page(CallFilter(limit=1000))[0]
-        return Counter((call.socket, call.status) for call in calls)
+        calls = map(json.loads, command("ls", "calls", "-o", "jsonl").splitlines())
+        return Counter((call["socket"], call["status"]) for call in calls)
 
     expected = Counter(
         {
@@ -103,9 +110,9 @@ def begin_runs(previous, net):
 def upgrade(net, restarted):
     """Replace the daemons, and the workers of some processors."""
     cluster = net.cluster
-    cluster.flowctl("db", "migrate")
     for daemon in cluster.daemons.values():
         daemon.stop()
+    cluster.flowctl("db", "migrate")
     cluster.start_daemon("s1", "schedulerd", "--name", "s1")
     cluster.start_agent("a1")
     for name in restarted:

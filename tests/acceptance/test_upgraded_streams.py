@@ -55,8 +55,6 @@ def test_its_stream_continues_and_its_canvas_runs(tmp_path: Path) -> None:
             assert net.executions() == ["1", "2", "3", "7", "7"]
             assert "limit: {concurrency: 1}" in net.command("export")
             cluster.flowctl("backup", str(tmp_path / "backup"))
-            assert "agent rm" in cluster.invoke("rename", "processor", "old/p", "q").stderr
-            cluster.flowctl("agent", "rm", "old", "-y")
             net.command("rename", "processor", "p", "q")
             net.command("undo")
             assert "no effect on a canvas" in cluster.invoke("plan", str(recipe)).stderr

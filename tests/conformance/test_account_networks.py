@@ -58,7 +58,7 @@ def two(shared_postgres: PostgresServer) -> Iterator[Team]:
     tables: dict[str, dict[str, str]] = {}
     for table, column, kind in team.sql(OWNER, _COLUMNS):
         tables.setdefault(table, {})[column] = kind
-    assert set(tables) == {*TABLES, *account_rules.UNUSED}
+    assert set(tables) == set(TABLES)
     filled = set(TABLES) - {"schema_version", "counter", "account"}
     inserts = [_row(table, tables[table], name) for table in filled for name in ("shop", "bank")]
     # Without the checks of foreign keys, only a superuser can do this.
@@ -90,7 +90,7 @@ def _row(table: str, columns: dict[str, str], network: str) -> str:
 
 
 def test_every_table_has_a_rule() -> None:
-    assert sorted(account_rules.RULES) == sorted({*TABLES, *account_rules.UNUSED})
+    assert sorted(account_rules.RULES) == sorted(TABLES)
 
 
 def test_two_teams_do_not_see_each_other(two: Team) -> None:

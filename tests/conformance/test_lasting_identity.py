@@ -504,7 +504,7 @@ def test_the_key_of_an_interrupted_call_is_refused(control: Control, shop: str) 
         send(control, f"{shop}/tasks.pay")
 
 
-def test_the_renamings_and_keys_of_the_previous_release_stay(
+def test_the_renamings_and_keys_of_0_5_0_stay(
     state_url: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     is_file = state_url.startswith("sqlite")

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import load
-from flowctl.errors import Conflict, Refused
+from flowctl.errors import Conflict
 from flowctl.recipe.load.parse import parse
 from flowctl.services import change_log, deletions, operations
 from flowctl.services.calls import schedules
@@ -20,7 +20,6 @@ from flowctl.services.maintenance import backups
 from flowctl.services.networks import recipes, renaming, undo, versions
 from flowctl.services.sources.planned_code import Origin
 from flowctl.state.store import Store
-from tests import stores
 
 RECIPE = """
 network: shop
@@ -116,16 +115,6 @@ def test_a_backup_contains_exactly_its_pauses(control: Control) -> None:
     file.seek(0)
     backups.restore(control, file, "backup", replace=True, report=print)
     assert paused(control) == ["shop/tasks.charge"]
-
-
-def test_nothing_is_paused_while_an_agent_would_ignore_it(control: Control) -> None:
-    stores.beat(control.store, "h1", version="0.5.0")
-    request(control, "resume")
-    with pytest.raises(Refused, match=r"would ignore the pause of tasks\.charge"):
-        request(control, "pause")
-    with pytest.raises(Refused, match="would ignore the pause"):
-        undo.undo(control)
-    assert paused(control) == []
 
 
 def test_its_queue_and_its_schedule_name_the_pause(control: Control) -> None:

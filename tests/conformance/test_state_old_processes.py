@@ -1,4 +1,4 @@
-"""A migration is refused while daemons or workers of a release before 0.5.0 run, on each of their schemas."""
+"""A migration is refused while daemons or workers of a release before 0.6.0 run, on each of their schemas."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from flowctl.state.schema import Schema, required_version
 from flowctl.state.store import Store, open_store
 
 WORKER = "a1.shop.parse.worker.1"
-LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.5.0"
+LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.6.0"
 HOUR = 3600
 
 
@@ -31,7 +31,6 @@ class OldDatabase:
     def create(self, schema: int) -> None:
         self._database.driver.create()
         Schema(self._database).migrate_to(schema)
-        self.sql(f"UPDATE schema_version SET applied_at = {self.at(-HOUR)}")
 
     def sql(self, statement: str) -> None:
         self._database.run(lambda: self._database.execute(statement), Mode.WRITE)
@@ -46,7 +45,7 @@ class OldDatabase:
         def work() -> None:
             cursor = self._database.cursor()
             names = self._database.driver.columns(cursor, table)
-            generated = {"seq", "written_by", "stable", *(["id"] if table == "event" else [])}
+            generated = {"seq", "written_by", "stable"}
             row = {name: "0" for name in names if name not in generated} | values
             marks = ", ".join(self._database.driver.parameter for _ in row)
             quoted = ", ".join(f'"{name}"' for name in row)
@@ -56,10 +55,8 @@ class OldDatabase:
 
         self._database.run(work, Mode.WRITE)
 
-    def leader(self, expires: float = 10, *, reported_term: int = 0) -> None:
+    def leader(self, expires: float = 10) -> None:
         self.insert("lease", name="leader", holder="s1#abcdef", term=2, expires_at=self.at(expires))
-        if self.store.schema()[0] == 39:
-            self.sql(f"""UPDATE lease SET extensions = '{{"term": {reported_term}}}'""")
 
     def agent(self, version: str, beat: float = -1, status: str = "running") -> None:
         self.insert("node", name="a1.node", hostname="h1")
@@ -67,8 +64,7 @@ class OldDatabase:
             "agent", name="a1", node="a1.node", pid=7, version=version, status=status, heartbeat_at=self.at(beat)
         )  # fmt: skip
 
-    def worker(self, beat: float = -1, created: float = -2 * HOUR) -> None:
-        """Add a worker; by default it was started before the last migration."""
+    def worker(self, beat: float = -1) -> None:
         self.insert("network", name="shop")
         self.insert("processor", network="shop", name="parse")
         self.insert(
@@ -76,14 +72,8 @@ class OldDatabase:
         )
         self.insert(
             "worker", name=WORKER, network="shop", deployment="parse.deploy1", agent="a1", processor="parse",
-            pid=9, created_at=self.at(created), heartbeat_at=self.at(beat),
+            pid=9, heartbeat_at=self.at(beat),
         )  # fmt: skip
-        self.event("new -> starting", created)
-
-    def event(self, note: str, seconds: float) -> None:
-        self.insert(
-            "event", kind="worker", object=WORKER, action="status", note=note, at=self.at(seconds)
-        )
 
     def confirmation(self, expires: float) -> None:
         until = self.at(expires)
@@ -92,13 +82,6 @@ class OldDatabase:
             self.insert("lease", name=name, holder=f"{WORKER}:9", expires_at=until)
         else:
             self.insert("worker_report", worker=WORKER, pid=9, expires_at=until)
-
-    def call(self, seconds: float, *, version: int, of_processor: int = 3) -> None:
-        self.sql(f"UPDATE processor SET network_version = {of_processor}")
-        self.insert(
-            "call", id=f"c{seconds}", network="shop", processor="parse", worker=WORKER, status="finished",
-            version=version, at=self.at(seconds),
-        )  # fmt: skip
 
     def refusal(self) -> Refused:
         """Return the error of a migration, after checking that it has changed nothing."""
@@ -133,7 +116,8 @@ def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
         (19, "0.1.0", "0.1.0 or 0.2.0"),
         (27, "0.3.0", "0.3.0"),
         (35, "0.4.0", "0.4.0"),
-        (39, "0.4.0", "0.4.0"),
+        (39, "0.5.0", "0.5.0"),
+        (43, "0.5.0", "0.5.0"),
     ],
 )
 def test_running_processes_are_named_until_they_have_stopped(
@@ -144,7 +128,7 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.agent(version)
     old.worker()
     assert old.listed() == [
-        "scheduler s1, release before 0.5.0",
+        "scheduler s1, release before 0.6.0",
         f"agent a1 on host h1, pid 7, release {release}",
         LISTED_WORKER,
     ]
@@ -155,7 +139,7 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.check_migrates()
 
 
-@pytest.mark.parametrize(("schema", "version"), [(19, "0.1.0"), (27, "0.3.0"), (39, "0.5.0")])
+@pytest.mark.parametrize(("schema", "version"), [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0")])
 def test_a_worker_without_its_agent_runs_while_it_confirms(
     old: OldDatabase, schema: int, version: str
 ) -> None:
@@ -170,10 +154,13 @@ def test_a_worker_without_its_agent_runs_while_it_confirms(
     old.check_migrates()
 
 
-def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(old: OldDatabase) -> None:
-    old.create(35)
+@pytest.mark.parametrize("schema", [35, 43])
+def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(
+    old: OldDatabase, schema: int
+) -> None:
+    old.create(schema)
     old.confirmation(50)
-    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.5.0"]
+    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.6.0"]
 
 
 def test_a_worker_of_the_first_release_runs_until_it_would_exit(old: OldDatabase) -> None:
@@ -202,49 +189,35 @@ def test_a_worker_with_a_long_lease_runs_while_its_agent_reports_it(old: OldData
 
 
 def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
-    old.create(39)
-    old.leader(reported_term=2)
-    old.agent("0.5.0")
-    old.worker(created=-60)
+    old.create(43)
+    old.leader()
+    old.insert("scheduler", holder="s1#abcdef")
+    old.agent("0.6.0")
+    old.worker()
     old.confirmation(50)
+    old.sql("UPDATE worker_report SET release_expires_at = expires_at")
     old.check_migrates()
 
 
-@pytest.fixture
-def upgraded(old: OldDatabase) -> OldDatabase:
-    """The schema and an agent of 0.5.0."""
-    old.create(39)
-    old.agent("0.5.0")
-    return old
+def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(old: OldDatabase) -> None:
+    old.create(43)
+    old.agent("0.6.0")
+    old.worker()
+    old.confirmation(50)
+    assert old.listed() == [LISTED_WORKER]
+    old.sql("UPDATE worker SET pid = 10")
+    old.sql("DELETE FROM worker_report")
+    old.check_migrates()
 
 
-def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(upgraded: OldDatabase) -> None:
-    upgraded.worker()
-    upgraded.event("running -> starting", -600)  # its new agent has adopted it
-    assert upgraded.listed() == [LISTED_WORKER]
-    upgraded.event("draining -> starting", -5)
-    upgraded.check_migrates()
-
-
-def test_the_last_call_of_a_worker_shows_its_release(upgraded: OldDatabase) -> None:
-    upgraded.worker(created=-600)  # by an agent of 0.4.0, after the migration
-    upgraded.call(-60, version=0)
-    assert upgraded.listed() == [LISTED_WORKER]
-    upgraded.call(-30, version=3)
-    upgraded.check_migrates()
-
-
-def test_calls_of_a_processor_without_a_version_show_nothing(upgraded: OldDatabase) -> None:
-    upgraded.worker(created=-600)
-    upgraded.call(-60, version=0, of_processor=0)
-    upgraded.check_migrates()
-
-
-def test_a_worker_whose_restart_may_have_expired_does_not_count(upgraded: OldDatabase) -> None:
-    upgraded.worker()
-    upgraded.sql("DELETE FROM event")
-    upgraded.event("running -> paused", -60)
-    upgraded.check_migrates()
+def test_a_socket_without_a_scope_of_keys_gets_its_queue(old: OldDatabase) -> None:
+    old.create(43)
+    old.insert("network", name="shop")
+    old.insert("processor", network="shop", name="parse")
+    old.insert("socket", network="shop", processor="parse", queue="shop.parse.rows", key_scope="")
+    old.check_migrates()
+    (socket,) = old.store.dump()["socket"]
+    assert socket["key_scope"] == "shop.parse.rows"
 
 
 def test_a_backup_does_not_replace_the_database_of_old_processes(

@@ -16,12 +16,10 @@ from flowctl import __version__
 from flowctl.errors import SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.releases import UNREPORTED
-from flowctl.model.cluster.reports import Confirmation
+from flowctl.model.cluster.reports import Confirmation, SchedulerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus
-from flowctl.state.accounts.account_rules import UNUSED
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
@@ -78,23 +76,6 @@ def old_claims(old: PreviousStore) -> dict[str, str]:
     return {claim["call_id"]: claim["worker"] for claim in found}
 
 
-def copies(store: Store) -> list[str]:
-    """Return what is left of the triggers with which the previous release copied rows, and of the copies."""
-    database = store.scheduling.database
-    objects = "SELECT name FROM sqlite_master WHERE type = 'trigger'"
-    if database.driver.has_procedures:
-        objects = (
-            "SELECT proname FROM pg_proc WHERE starts_with(proname, 'flowctl_previous_release')"
-        )
-    columns = {"claim": "call_id", "ask": "id", "told": "ask_id", "lease": "name"}
-    queries = [objects, *(f"SELECT {column} FROM {table}" for table, column in columns.items())]
-
-    def read() -> list[str]:
-        return [name for query in queries for (name,) in database.execute(query).fetchall()]
-
-    return [name for name in database.run(read, Mode.READ) if name != "leader"]
-
-
 def write_every_kind(old: PreviousStore) -> None:
     old(f"store.traffic.owners.lease('w1', ['a', 'b'], {HOUR})")
     old(f"store.traffic.owners.claim([claim('b', 'w1', {HOUR}), claim('c', '', 0)])")
@@ -129,16 +110,13 @@ def test_its_database_and_its_dump_open_whole(
     old(f"store.dumps.dump(open('{dump}', 'wb', buffering=0).write)")
     with closing(open_store(url)) as store:
         assert store.schema()[0] == PREVIOUS.schema
-        assert copies(store)
         store.migrate()
-        assert copies(store) == []
         lines: list[bytes] = []
         store.dumps.dump(lines.append)
         check_every_kind(store)
         for content in (dump.read_bytes(), b"".join(lines)):
             store.dumps.restore(iter(content.decode().splitlines()), "dump", replace=True)
             check_every_kind(store)
-            assert copies(store) == []
             assert old("store.traffic.owners.lease('w2', ['a', 'b'], 9)") == []
             assert old_claims(old) == {B: "w1", C: ""}
 
@@ -155,8 +133,9 @@ def test_its_database_is_dropped_whole(
     write_every_kind(old)
     with closing(open_store(url)) as store:
         store.drop()
+        assert store.schema()[0] == 0
         Schema(store.scheduling.database).migrate_to(PREVIOUS.schema)
-        assert copies(store) == []
+        assert store.schema()[0] == PREVIOUS.schema
 
 
 @pytest.mark.slow("releases")
@@ -221,7 +200,7 @@ def test_either_release_sees_the_reports_of_workers(store: Store, old: PreviousS
     store.worker_reports.confirm(mine, HOUR)
     store.worker_reports.report_plugs(mine, [])
     assert old("store.worker_reports.unconfirmed_workers(2), store.worker_reports.processes()") == [
-        [[], []],
+        [],
         [f"{WORKER}:8"],
     ]
     old(f"store.fleet.forget_worker('{WORKER}')")
@@ -298,18 +277,13 @@ def test_accounts_of_its_agents_keep_their_hosts_and_rights(
         expected = [["mixed_agent", "h1"], ["mixed_agent", "h2"]]
         assert sorted(map(list, owner.accounts.hosts())) == expected
         assert sorted(old("store.accounts.hosts()")) == expected
-        assert copies(owner) == []
-        assert worker("store.traffic.cancels.cancels('old')") == []
         assert worker("store.traffic.owners.lease('old', ['a'], 60)")
         assert agent.traffic.owners.lease("new", [A, B], HOUR) == {B}
-        for table in UNUSED:
-            privileges = f"SELECT has_table_privilege('mixed_agent', '{table}', 'INSERT')"
-            assert owner.scheduling.database.execute(privileges).fetchone() == (False,)
         owner.drop()
 
 
 @pytest.mark.slow("releases")
-def test_a_caller_reads_its_schema_and_learns_whether_its_processes_run(
+def test_a_caller_of_either_release_reads_the_schema_of_the_other(
     shared_postgres: PostgresServer, interpreter: subprocess.Popen[str]
 ) -> None:
     url = shared_postgres.database()
@@ -324,22 +298,38 @@ def test_a_caller_reads_its_schema_and_learns_whether_its_processes_run(
         assert caller.flows.sockets("shop") == []
         assert caller.traffic.keys.present("shop", [A]) == {A: A}
         assert not caller.renaming.history().changes
-        assert caller.upgrades.has_older_processes()
         owner.migrate()
-        assert not caller.upgrades.has_older_processes()
-        stores.beat(owner, "h1", version=PREVIOUS.version)
-        assert caller.upgrades.has_older_processes()
-        owner.fleet.mark_agents(["h1"], AgentStatus.STOPPED, term=None)
-        assert caller.upgrades.has_older_processes()
-        stores.beat(owner, "h1", version=__version__)
-        assert not caller.upgrades.has_older_processes()
-        old(f"store.scheduling.acquire('h1#abc', {HOUR})")
-        assert caller.upgrades.has_older_processes()
-        old("store.scheduling.yield_('h1#abc', 1)")
-        assert not caller.upgrades.has_older_processes()
-        old(f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=3), {HOUR})")
-        assert caller.upgrades.has_older_processes()
+        assert (
+            PreviousStore(interpreter, caller_url)("store.upgrades.has_older_processes()") is False
+        )
         owner.drop()
+
+
+@pytest.mark.slow("releases")
+def test_its_processes_are_known_by_their_release(store: Store, old: PreviousStore) -> None:
+    has_older_processes = store.upgrades.has_older_processes
+    assert not has_older_processes()
+    stores.beat(store, "h1", version=PREVIOUS.version)
+    store.fleet.mark_agents(["h1"], AgentStatus.STOPPED, term=None)
+    assert has_older_processes(), "a stopped agent may return"
+    stores.beat(store, "h1", version=__version__)
+    assert not has_older_processes()
+
+    scheduler = SchedulerBeat(holder="s", name="s", hostname="h1", pid=7, release=PREVIOUS.version)
+    store.schedulers.beat(scheduler, HOUR)
+    assert has_older_processes()
+    store.schedulers.beat(scheduler, 0)
+    assert not has_older_processes()
+
+    process = f"Confirmation({PROCESS}, pid=7, position=3, release='{PREVIOUS.version}')"
+    old(f"store.worker_reports.confirm({process}, {HOUR})")
+    assert has_older_processes()
+    present = Confirmation(
+        worker=WORKER, pid=8, network="shop", deployment="parse@h1", position=3, release=__version__
+    )
+    store.worker_reports.confirm(present, HOUR)
+    assert not has_older_processes()
+    assert old("store.upgrades.has_older_processes()") is False
 
 
 def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> None:
@@ -356,23 +346,3 @@ def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> 
             store.check_for_sender()
     finally:
         run(f"DELETE FROM schema_version WHERE version = {later}")
-
-
-def test_its_workers_and_its_leader_are_known_by_their_missing_release(
-    store: Store, old: PreviousStore
-) -> None:
-    confirm_old = (
-        f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})"
-    )
-    same = Confirmation(
-        worker=WORKER, pid=7, network="shop", deployment="parse@h1", position=1, release=__version__
-    )
-    old(confirm_old)
-    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
-    store.worker_reports.confirm(same, HOUR)
-    assert store.worker_reports.releases() == {(WORKER, 7): __version__}
-    old(confirm_old)  # the host has gone back, and its container gives the same process ID again
-    assert store.worker_reports.releases() == {(WORKER, 7): UNREPORTED}
-    old(f"store.scheduling.acquire('h1#abc', {HOUR})")
-    (leader,) = store.schedulers.schedulers()
-    assert (leader.name, leader.role, leader.release) == ("h1", "leader", UNREPORTED)

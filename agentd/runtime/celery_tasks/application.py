@@ -33,8 +33,6 @@ from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
 
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
-_LONG_AGO = "1970-01-01T00:00:00+00:00"
-"""For workers of 0.5.0, which do not say when their processor was added."""
 
 
 class Application:
@@ -51,7 +49,7 @@ class Application:
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
-        self._created_at = datetime.fromisoformat(setup.get("created_at", _LONG_AGO))
+        self._created_at = datetime.fromisoformat(setup["created_at"])
         self.app = load(setup["celery"], self._prepare)
         self._lifetime = Lifetime(self.app.conf)
         self._worker = Worker(self.app, place["processor"], self._calls)

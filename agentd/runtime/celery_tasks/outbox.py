@@ -128,9 +128,7 @@ class Outbox:
         socket, own = self.prefix + message.socket, self.call["context"]["socket"]
         if socket in self._reachable or socket.partition(".")[0] == own.partition(".")[0]:
             return
-        refusal = ""
-        with suppress(RuntimeError):  # a worker of 0.5.0 does not know this request
-            refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
+        refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
         if not refusal:
             self._reachable.add(socket)
         elif not _is_for_canvas():

@@ -23,7 +23,6 @@ from flowctl.errors import Malformed, NotFound, TooLarge
 from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, MAX_RESULT, MAX_SENT
-from flowctl.portable.formats import older_readers
 from flowctl.portable.formats.references import MARK, id_prefix, ids_in, new_value_id, references_in
 from flowctl.portable.formats.value_files import FETCHED, WRITTEN, ValueReader
 from flowctl.portable.formats.value_formats import FORMATS
@@ -53,15 +52,6 @@ class ValueFolder:
         finally:
             path.unlink(missing_ok=True)
         self._control.store.values.share([value_id], self._network)
-
-    def mark_older_readers(self, *, exist: bool) -> None:
-        """Tell the executors whether workers of 0.5.0 may read what they write."""
-        marker = self._shared / older_readers.MARKER  # a folder: creating one follows no link
-        with suppress(OSError):
-            if exist:
-                marker.mkdir()
-            else:
-                marker.rmdir()
 
     def checked_input(self, call: ActiveCall) -> Sequence[bytes]:
         """Return the JSON of each part of a fetched input, if its socket has schemas to check it against.

@@ -64,7 +64,7 @@ class Passed(Struct, frozen=True):
 
     count: int = 0
     checked: int = 0
-    """How many of them the checksum covers; workers of 0.5.0 do not update it."""
+    """How many of them the checksum covers; less than `count` if 0.5.0 began the stream."""
     checksum: bytes = b""
 
 

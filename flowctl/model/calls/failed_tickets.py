@@ -93,7 +93,7 @@ def notice_id(gather: str, ticket: Gather) -> CallId:
 
 
 def notice_value(text: str) -> Value:
-    """Return the body of a message that lets a gather or join fail; workers of 0.5.0 skip it as an absence."""
+    """Return the body of a message that lets a gather or join fail."""
     return Value(msgspec.json.encode(Failure(type=INCOMPLETE, message=text)), ABSENT)
 
 

@@ -96,7 +96,7 @@ def branch(ticket: Gather, index: int, total: int, mark: str = "") -> Gather:
     if is_late(ticket) or (total == 1 and not mark):
         return ticket
     if not (ticket.socket or ticket.branches or mark) and ticket.total == 1:
-        # Workers of 0.5.0 drop `branches`, and keep the first division of a join's ticket here.
+        # Stored tickets of joins have their first division here, not in `branches`.
         return structs.replace(ticket, index=index, total=total)
     return structs.replace(ticket, branches=(*ticket.branches, (index, total, mark)))
 
@@ -164,7 +164,7 @@ class Tickets:
         return cls(collectors, carried, scatters, surplus, lost)
 
     def entries(self) -> tuple[Gather, ...]:
-        """Return the value for `gathers`; outer collectors are first, as workers of 0.5.0 expect."""
+        """Return the value for `gathers`; outer collectors are first."""
         names = reversed(self.collectors.by_name)
         carried = (self.carried[name] for name in names if name in self.carried)
         return (*self.scatters, *carried, *(ticket for _, ticket in self.surplus))

@@ -14,14 +14,11 @@ from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 
 AGENT_LEVEL = 3
-"""What agents report as `level`; programs of 0.5.0 give an agent with a lower one only some processors."""
+"""What every agent reports as `level`, a key of the JSON output."""
 BLOCKED_LOOP = "the event loop is blocked at "
 """Begins the `reason` of a worker; the line of code follows."""
 LONG_CALL = 5.0
 """Seconds from which a worker names a running call."""
-
-PREVIOUS = "0.5.0"
-"""The release whose processes may run beside those of this one."""
 
 
 class WrittenCopy(Struct, frozen=True, kw_only=True):
@@ -181,7 +178,7 @@ class Worker(Record, frozen=True, kw_only=True):
     requested_restarts: int = -1
     """The `restarts` of the processor when it was started."""
     call_report: CallReport | None = None
-    """None without a process, and from programs of 0.5.0."""
+    """None without a process."""
     release: str = ""
     """The release of its process; empty until that has reported, which it does before its first call."""
 

@@ -549,7 +549,7 @@ class Socket(Record, frozen=True, kw_only=True):
     """Start of its schedule; the intervals of `every` begin here."""
     task: Task | None = None
     key_scope: str = ""
-    """Its first queue, or another lasting name; empty if a program of 0.5.0 has added the socket."""
+    """Its first queue, or another lasting name; empty only before the migration to 0.7.0."""
     paused: bool = False
     """Paused by a user, apart from its processor: its calls wait."""
 

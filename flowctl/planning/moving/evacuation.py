@@ -59,8 +59,7 @@ class Evacuation:
 
     def _place(self, source: Deployment) -> Mapping[str, int]:
         """Return the executors of a deployment by their new agent; if there is none, record the reason."""
-        is_fixed = source.pinned or self._layout.waits_for_upgrade(source)
-        hosts = () if is_fixed else self._hosts(source)
+        hosts = () if source.pinned else self._hosts(source)
         if not any(host.room for host in hosts):
             self.staying.append((source, self._why_no_room(source)))
             return {}
@@ -88,8 +87,6 @@ class Evacuation:
     def _why_no_room(self, source: Deployment) -> str:
         if source.pinned:
             return "it is pinned"
-        if self._layout.waits_for_upgrade(source):
-            return "it runs one call at a time, and can move when all agents are upgraded"
         if host := self._layout.processor(source).spec.host:
             return f"its processor has `host: {host}`"
         reasons = self._targets.failures(owner_of(source)).values()

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections import defaultdict
 from functools import cached_property
 
-from flowctl.model.cluster.fleet import PREVIOUS, Deployment, Worker
+from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.cluster.placement import Fleet, PlacementStep
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import STARTED, Desired, WorkerStatus
-from flowctl.planning.desired_concurrency import is_serial
 from flowctl.planning.free_capacity import FreeCapacity, is_gone
 from flowctl.planning.placement import Key
 
@@ -62,14 +61,6 @@ class Layout:
     def processor(self, deployment: Deployment) -> Processor:
         """Return the processor of an active deployment."""
         return self.processors[owner_of(deployment)]
-
-    def waits_for_upgrade(self, deployment: Deployment) -> bool:
-        """Return whether a move needs a standby, which a scheduler on a host with 0.5.0 would never resume."""
-        return self._has_older_agents and is_serial(self.processor(deployment).spec)
-
-    @cached_property
-    def _has_older_agents(self) -> bool:
-        return any(agent.version == PREVIOUS for agent in self.fleet.agents)
 
     def worker(self, deployment: Deployment) -> Worker | None:
         """Return the worker of a deployment, if its agent has reported one."""

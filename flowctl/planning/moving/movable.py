@@ -25,7 +25,6 @@ def movable_on(layout: Layout, agent: Agent) -> list[Deployment]:
         for deployment in layout.on_agent[agent.name]
         if not deployment.pinned
         and deployment.network not in bound
-        and not layout.waits_for_upgrade(deployment)
         and layout.fleet.strategies.get(deployment.network, "balanced").lower() == "balanced"
         and not _belongs_to_host(layout.processor(deployment).spec)
         and not _may_have_written(layout, deployment, agent)

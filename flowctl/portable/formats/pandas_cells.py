@@ -14,7 +14,6 @@ from importlib import import_module
 from typing import Any, Callable
 from uuid import UUID
 
-from flowctl.portable.formats import older_readers
 from flowctl.portable.formats.sender_warnings import warn_sender
 
 pd, np = (import_module(name) for name in ("pandas", "numpy"))
@@ -32,8 +31,6 @@ def tag(cell: Any) -> Any:
     if cls is dict and all(type(key) is str and key[:1] != "$" for key in cell):
         return {key: tag(item) for key, item in cell.items()}
     name = _name_of(cell)
-    if name in _NEW_NAMES and older_readers.exist():
-        return _older_form(cell)
     if name:
         return {f"${name}": tag(_FORMS[name][0](cell))}
     return tag(_equal_value(cell))
@@ -60,18 +57,6 @@ def _name_of(cell: Any) -> str:
     if isinstance(cell, (np.dtype, pd.api.extensions.ExtensionDtype)):
         return "dtype"
     return _NAMES.get(type(cell), "")
-
-
-def _older_form(cell: Any) -> Any:
-    """Return a cell as 0.5.0 wrote it."""
-    if isinstance(cell, (np.number, np.bool_)) and cell.dtype.kind in "biuf":
-        return tag(cell.item())
-    if isinstance(cell, (str, dict)):
-        return tag(_equal_value(cell))
-    name = type(cell).__name__
-    if name not in _FORMS or name in _NEW_NAMES:
-        raise older_readers.refusal(f"a {name} in a table")
-    return {f"${name}": tag(_FORMS[name][0](cell))}
 
 
 def _equal_value(cell: Any) -> Any:
@@ -209,10 +194,3 @@ _FORMS: dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
     "categorical": (_write_categorical, _read_categorical),
 }
 """By name: how a value is written, and how it is read. Those that `_name_of` never returns are only read."""
-_NEW_NAMES = frozenset(
-    {
-        "OrderedDict", "zoned datetime", "zoned time", "zoned Timestamp", "Timedelta with unit",
-        "shaped ndarray", "numpy", "dtype", "extension", "categorical",
-    }
-)  # fmt: skip
-"""Those that 0.5.0 does not read."""

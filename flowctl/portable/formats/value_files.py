@@ -14,7 +14,6 @@ from array import array
 from contextlib import suppress
 from typing import IO, Any, Callable, Iterator
 
-from flowctl.portable.formats import older_readers
 from flowctl.portable.formats.file_copies import CALL_FOLDER_SUFFIX
 from flowctl.portable.formats.numpy_scalars import is_numpy_number
 from flowctl.portable.formats.references import (
@@ -27,7 +26,7 @@ from flowctl.portable.formats.references import (
     substitute,
 )
 from flowctl.portable.formats.snapshots import Snapshot
-from flowctl.portable.formats.unset_marks import UNSET_MARK, unmarked, without_marks
+from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
 WRITTEN, FETCHED = ".out", ".in"
@@ -36,8 +35,6 @@ SMALL = 32 << 10
 """Bytes up to which a part of a value stays in its message."""
 HAS_MARKS = "has_marks"
 """A key of the reference to stored JSON with marks of unset fields."""
-_NEW_FORMATS = ("pandas.Index", "pandas.api.extensions.ExtensionArray")
-"""The types that 0.5.0 does not read."""
 _MOST_MEMBERS, _MOST_STORED_MEMBERS = 1000, 64
 """Limits for a large object whose small members stay in its message."""
 _COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separators": (",", ":")}
@@ -62,9 +59,6 @@ class ValueWriter:
         """
         try:
             body = body or self._encode(value).encode()
-            if UNSET_MARK in body and older_readers.exist():
-                value = unmarked(value)
-                body = without_marks(body)
             if len(body) <= LARGE or not self._folder:
                 return body
             return self._encode(self._shrink(value, body, 0)).encode()
@@ -109,8 +103,6 @@ class ValueWriter:
 
     def _write(self, value: Any) -> Reference:
         kind = _require_format(value)
-        if kind in _NEW_FORMATS and older_readers.exist():
-            raise older_readers.refusal(f"a {kind}")
         is_small = not self._folder or _is_small(value)
         value_id, file = ("", io.BytesIO()) if is_small else self._create()
         with file:

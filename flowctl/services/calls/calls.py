@@ -21,7 +21,6 @@ from flowctl.errors import (
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at, unread
-from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
@@ -36,7 +35,6 @@ from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
-from flowctl.portable.formats.unset_marks import UNSET_MARK, without_marks
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
@@ -252,29 +250,13 @@ def sendable(
     Raises:
         InvalidInput: one refers to a stored value that the sender may not read.
     """
-    payloads = _readable_by_all(control, with_checked_references(control, payloads))
+    payloads = with_checked_references(control, payloads)
     for item in payloads:
         if len(item.body) > LARGE or type(item) is ObjectPayload:
             from flowctl.services.values.payloads import store_payloads  # its imports take time
 
             return store_payloads(control, network, payloads, socket)
     return payloads
-
-
-def _readable_by_all(control: Control, payloads: Sequence[Payload]) -> Sequence[Payload]:
-    """Remove the marks of unset fields while workers run that would pass them to the function."""
-    if not any(SIGN in item.body and UNSET_MARK in item.body for item in payloads):
-        return payloads
-    from flowctl.services.cluster import older_workers  # its imports take time
-
-    if not older_workers.exist(control):
-        return payloads
-    return [
-        structs.replace(item, body=without_marks(item.body))
-        if item.content_type in (JSON, ARGUMENTS)
-        else item
-        for item in payloads
-    ]
 
 
 def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Sequence[Payload]:

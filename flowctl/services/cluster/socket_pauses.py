@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.states import Desired
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services import change_log, waiting
-from flowctl.services.cluster import health, older_workers
+from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.text.formatting import first_of
 
@@ -22,7 +22,7 @@ def request(control: Control, socket: Socket, desired: Desired) -> Socket:
     """Request that a socket is running or paused, and return it.
 
     Raises:
-        Refused: another person locked its processor, or workers of 0.5.0 run.
+        Refused: another person locked its processor.
     """
     control.refuse_readonly()
     control.may_write(Right.OPERATE, socket.network)
@@ -42,8 +42,6 @@ def request(control: Control, socket: Socket, desired: Desired) -> Socket:
 
 def write(control: Control, network: str, name: str, desired: Desired) -> Socket:
     """Pause or resume a socket, in the transaction that writes the entry of the change log."""
-    if desired is Desired.PAUSED:
-        older_workers.refuse(control, f"ignore the pause of {name}")
     return control.store.flows.pause_socket(network, name, paused=desired is Desired.PAUSED)
 
 

@@ -17,7 +17,8 @@ from dataclasses import dataclass, replace
 
 from flowctl import __version__
 from flowctl.errors import FlowError
-from flowctl.model.cluster.fleet import PREVIOUS, Agent
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostFacts

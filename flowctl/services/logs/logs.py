@@ -263,7 +263,7 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
 def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
     """Return the lines of a log with their moments; `at` is that of lines before the first record."""
     level, found = "info", []
-    for raw in hide_links(text, "***").splitlines():  # workers of 0.5.0 log them
+    for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
         record = _record(raw)
         if record is None:
             found.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))

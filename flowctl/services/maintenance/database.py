@@ -10,8 +10,7 @@ from flowctl.services.control import Control
 from flowctl.services.values import collection, transfers
 
 CLIENTS_FIRST = (
-    "upgrade flowctl in your applications first: a client of 0.5.0 continues while it runs, but cannot"
-    " start after the migration; the new one works before and after it. See docs/guides/upgrading.md"
+    "applications need a client of 0.6.0 or later after the migration; see docs/guides/upgrading.md"
 )
 
 
@@ -19,7 +18,7 @@ def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool
     """Check the schema; create it in an empty local database.
 
     With `allow_newer`, later migrations are accepted unless they exclude this program. `allow_older` also accepts
-    the schema of 0.5.0, on which sends work; what needs a later migration raises `SchemaMismatch` when it is used.
+    the schema of 0.6.0, on which sends work; what needs a later migration raises `SchemaMismatch` when it is used.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.

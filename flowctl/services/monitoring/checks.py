@@ -120,7 +120,7 @@ def _daemons(seen: Observation) -> Iterator[Finding]:
 
 def _hosts(seen: Observation) -> Iterator[Finding]:
     hosts = fleet.hosts(seen.control)
-    yield from daemon_findings.missing_standbys(fleet.schedulers(seen.control), hosts, seen.agents)
+    yield from daemon_findings.missing_standbys(fleet.schedulers(seen.control), hosts)
     yield from daemon_findings.incomplete_hosts(hosts)
     workers = fleet.with_releases(seen.control, seen.workers)
     yield from daemon_findings.outdated_workers(workers, seen.agents, hosts)

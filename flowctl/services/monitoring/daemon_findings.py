@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Scheduler, SchedulerRole, Worker
 from flowctl.model.cluster.hosts import SCHEDULER, Host
-from flowctl.model.cluster.releases import FIRST_REPORTING, is_older
+from flowctl.model.cluster.releases import is_older
 from flowctl.model.states import GONE
 from flowctl.text.formatting import first_of, plural
 
@@ -17,9 +17,7 @@ RELEASES = "versions"
 """The names of checks."""
 
 
-def missing_standbys(
-    schedulers: Sequence[Scheduler], hosts: Sequence[Host], agents: Iterable[Agent]
-) -> Iterator[Finding]:
+def missing_standbys(schedulers: Sequence[Scheduler], hosts: Sequence[Host]) -> Iterator[Finding]:
     """Yield the schedulers that should run beside the leader, but do not.
 
     These are those of the hosts that were installed with one, and without a standby all that have ended.
@@ -28,18 +26,15 @@ def missing_standbys(
     if SchedulerRole.LEADER not in roles:
         return
     effect = "" if SchedulerRole.STANDBY in roles else ": no standby can take over"
-    # Their standbys may run without a record.
-    unknown = {agent.name for agent in agents if is_older(agent.version, FIRST_REPORTING)}
     installed = {host.agent_name: host for host in hosts if SCHEDULER in host.roles}
     running = {scheduler.host for scheduler in schedulers if scheduler.is_running}
     for name, host in installed.items():
-        if name not in running | unknown and not host.failure:
+        if name not in running and not host.failure:
             text = f"the scheduler of host {host.name} does not run{effect}"
             remedy = f"flowctl host install {host.name} starts it"
             yield Finding(STANDBY, Severity.NOTICE, text, remedy)
     for scheduler in schedulers:
-        is_covered = scheduler.host in unknown or scheduler.host in installed
-        if effect and not scheduler.is_running and not is_covered:
+        if effect and not scheduler.is_running and scheduler.host not in installed:
             yield _ended(scheduler, effect)
 
 

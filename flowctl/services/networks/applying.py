@@ -29,7 +29,6 @@ from flowctl.services.networks import (
     canaries,
     comments,
     edited_files,
-    older_rules,
     outdated_copies,
     recipes,
     renamed_queues,
@@ -87,7 +86,6 @@ def with_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
     warnings = [recipes.warnings(spec) for spec in specs]
     if warnings:
         warnings[-1] += connections.warnings(control, specs)
-        warnings[-1] += older_rules.warnings(control, [planned.changes for planned in plans])
     return [
         replace(planned, warnings=(*planned.warnings, *more))
         for planned, more in zip(plans, warnings, strict=True)

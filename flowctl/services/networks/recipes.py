@@ -38,7 +38,6 @@ from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import (
     affected,
     comments,
-    older_rules,
     operating_state,
     renamed_queues,
 )
@@ -489,7 +488,6 @@ def check(control: Control, planned: Plan) -> None:
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)
-    older_rules.check(control, planned.changes)
 
 
 def check_links(control: Control, changes: Changes) -> None:

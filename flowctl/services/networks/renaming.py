@@ -22,7 +22,7 @@ from flowctl.recipe.load.new_names import renamed_network
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
 from flowctl.services.access import accounts, former_rights
-from flowctl.services.cluster import older_workers, processors
+from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, renamed_queues, renamed_uses
 
@@ -106,7 +106,6 @@ def _carry_out(control: Control, network: str, kind: str, old: str, new: str) ->
 
 def _rename(control: Control, change: Difference, entry: Entry) -> None:
     """Rename an object and write the entry in one transaction, then move the messages."""
-    older_workers.refuse(control, older_workers.OTHER_KEYS)
     old, new, network = str(change.before), str(change.after), entry.network
     is_network = change.name.startswith("network/")
     secrets = _for_network(control, old, new) if is_network else []

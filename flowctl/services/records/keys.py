@@ -56,6 +56,6 @@ def ids_of_send(
             for first, last in present.items()
             if last in cancelled and cancelled[last] not in open_
         }
-        if free and not control.store.is_older:
+        if free:
             present |= keys.renew(network, free, options.delay)
     return [present[id_] for id_ in ids]

@@ -17,7 +17,6 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_RESULT, MAX_SENT, Value, unmarked_value
 from flowctl.model.cluster.stored_values import DATABASE
-from flowctl.portable.formats import older_readers
 from flowctl.portable.formats.references import (
     KEY,
     LARGE,
@@ -28,7 +27,6 @@ from flowctl.portable.formats.references import (
 )
 from flowctl.portable.formats.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
 from flowctl.portable.formats.value_formats import FORMATS
-from flowctl.services.cluster import older_workers
 from flowctl.services.control import Control
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
@@ -46,10 +44,7 @@ def store_payloads(
         Unavailable: the store is full or unreachable.
     """
     is_needed = cache(lambda: _stores_plain_values(control))
-    with (
-        tempfile.TemporaryDirectory(prefix="flowctl-") as folder,
-        older_readers.known_by(cache(lambda: older_workers.exist(control))),
-    ):
+    with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         written = [
             _write(item, folder)
             if isinstance(item, ObjectPayload)

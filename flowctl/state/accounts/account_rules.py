@@ -518,16 +518,6 @@ RULES: dict[str, Rule] = {
         limits={"INSERT": f"{HOSTS} IS NULL OR " + reports("COALESCE(body::json ->> 'agent', '')")},
     ),
 }
-UNUSED: dict[str, Rule] = {
-    "claim": Rule("FALSE", {}, payloads=("message",)),
-    "ask": Rule("FALSE", {}),
-    "told": Rule("FALSE", {}),
-    "cancel": Rule(
-        "FALSE", dict.fromkeys(("send", "operate", "administer", "agent", "scheduler"), "DELETE")
-    ),
-}
-"""Empty tables that programs of 0.5.0 name; they read `cancel`, and delete from it."""
-RULES |= UNUSED
 
 
 def _allow_callers(table: str, own: str = "", privileges: str = "SELECT") -> None:
@@ -561,7 +551,7 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
-# Senders look whether processes of the previous release run.
+# Senders of 0.6.0 look whether processes of 0.5.0 run.
 _allow_callers("agent", privileges="SELECT (version, status, heartbeat_at)")
 _allow_callers("worker_report", privileges="SELECT (expires_at, release_expires_at)")
 _allow_callers("lease", privileges="SELECT (name, holder, expires_at)")

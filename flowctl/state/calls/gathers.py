@@ -300,7 +300,7 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
 
 
 def _distinct(leaves: Sequence[_Leaf]) -> list[_Leaf]:
-    """Return the first value, or else absence, of each path: workers of 0.5.0 do not divide tickets."""
+    """Return the first value, or else absence, of each path: messages of 0.5.0 have undivided tickets."""
     found: dict[Path, _Leaf] = {}
     for leaf in sorted(leaves, key=lambda own: own.value[1].message.content_type == ABSENT):
         found.setdefault(leaf.path, leaf)

@@ -36,8 +36,8 @@ SCHEMA_VERSION = (
     " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
 )
 """Finds no version in the table of another application."""
-OLDEST_SCHEMA = 39
-"""The schema of 0.5.0: senders work on it, and processes of that release may run during a migration."""
+OLDEST_SCHEMA = 43
+"""The schema of 0.6.0: senders work on it, and processes of that release may run during a migration."""
 
 
 class _DatabaseSession:
@@ -103,7 +103,7 @@ class Database(ProcessBound):
         self._partly_hidden: frozenset[str] = frozenset()
         """The tables of which the server has refused a column with payloads."""
         self.is_older = False
-        """Whether a sender has found the schema of 0.5.0, and no migration since."""
+        """Whether a sender has found the schema of 0.6.0, and no migration since."""
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()

@@ -1,28 +1,25 @@
-"""Finds running daemons and workers of releases before 0.5.0, which cannot use the present schema.
+"""Finds running daemons and workers of releases before 0.6.0, which cannot use the present schema.
 
 The statements are plain SQL, because they run on every schema from that of the first release on.
 
-Only agents record their version. The release of a scheduler or a worker follows from what it has written.
-A scheduler that does not lead writes nothing, so it is not found.
+On a schema before that of 0.6.0, every process is old. On that schema, an old one is known by the release that it
+does not record. A scheduler that does not lead then writes nothing, so it is not found.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from math import ceil
 from typing import NamedTuple
 
-from flowctl import decoding
 from flowctl.errors import Refused
-from flowctl.model.cluster.extensions import SchedulerExtensions
+from flowctl.model.cluster.releases import PREVIOUS, is_older
 from flowctl.model.cluster.reports import process_name
 from flowctl.state.db.database import OLDEST_SCHEMA, Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
 
-_OLDEST_VERSION = (0, 5)
-_EARLIER = "before 0.5.0"
+_EARLIER = f"before {PREVIOUS}"
 _REPORTS_SCHEMA = 24
 """From this schema on, workers confirm in `worker_report` instead of `lease`."""
 _FINISHING_SCHEMA = 27
@@ -45,27 +42,11 @@ _AGENTS = """
 SELECT agent.name, node.hostname, pid, version, status, heartbeat_at
 FROM agent JOIN node ON node.name = agent.node ORDER BY agent.name
 """
-_WORKERS = (
-    "SELECT name, pid, agent, created_at, heartbeat_at FROM worker WHERE pid <> 0 ORDER BY name"
-)
-_LAST_CALLS = """
-SELECT worker, version > 0, MAX(at)
-FROM (SELECT network, processor, worker, version, status, at FROM call ORDER BY at DESC LIMIT 100000) AS recent
-JOIN processor ON processor.network = recent.network AND processor.name = recent.processor
-WHERE recent.status = 'finished' AND network_version > 0
-GROUP BY worker, version > 0 ORDER BY MAX(at)
-"""
-"""The last call of each worker with a version, and the last without, although its processor has one."""
-_LAST_STARTS = """
-SELECT object, MAX(at) FROM event WHERE kind = 'worker' AND action = 'status'
-    AND substr(note, 1, {find}(note, ' ')) IN ('new ', 'draining ', 'stopped ', 'failed ')
-GROUP BY object
-"""
-"""A worker keeps its name when its process is replaced; it then leaves one of these states."""
+_WORKERS = "SELECT name, pid, agent, heartbeat_at FROM worker WHERE pid <> 0 ORDER BY name"
 
 
 class OldProcess(NamedTuple):
-    """A daemon or worker of a release before 0.5.0."""
+    """A daemon or worker of a release before 0.6.0."""
 
     kind: str
     name: str
@@ -86,27 +67,31 @@ class OldProcess(NamedTuple):
 class _Agent(NamedTuple):
     host: str
     pid: int
-    release: str
-    """Empty from 0.5.0 on."""
+    old_release: str
+    """Empty from 0.6.0 on."""
     until: int
 
 
 def refuse(database: Database, schema: int) -> None:
-    """Raise `Refused` while processes of a release before 0.5.0 use a database with this schema version."""
+    """Raise `Refused` while processes of a release before 0.6.0 use a database with this schema version."""
     if not 0 < schema <= OLDEST_SCHEMA:
         return
     now = micros(server_time(database))
-    found = [
-        item for item in _recorded(database, schema, now) if now < item.until < now + _CLOCK_ERROR
+    running = [
+        process
+        for process in _recorded(database, schema, now)
+        if now < process.until < now + _CLOCK_ERROR
     ]
-    if not found:
+    if not running:
         return
     lines = [f"nothing was changed, because processes of a release {_EARLIER} use the database:"]
-    lines += [f"  {item}" for item in found[:_LISTED]]
-    if len(found) > _LISTED:
-        lines.append(f"  and {len(found) - _LISTED} more")
-    seconds = ceil((max(item.until for item in found) - now) / _SECOND)
-    steps = _how_to_stop(found) + (_PAUSE_FIRST if schema < _FINISHING_SCHEMA else "")
+    lines += [f"  {process}" for process in running[:_LISTED]]
+    if len(running) > _LISTED:
+        lines.append(f"  and {len(running) - _LISTED} more")
+    seconds = ceil((max(process.until for process in running) - now) / _SECOND)
+    steps = _how_to_stop(running)
+    if schema < _FINISHING_SCHEMA:
+        steps += _PAUSE_FIRST
     raise Refused(
         "\n".join(lines),
         remedy=f"{steps}; a process that has ended can stay listed for {seconds} s;"
@@ -114,8 +99,8 @@ def refuse(database: Database, schema: int) -> None:
     )
 
 
-def _how_to_stop(found: list[OldProcess]) -> str:
-    if all(item.kind == "worker" for item in found):
+def _how_to_stop(running: list[OldProcess]) -> str:
+    if all(process.kind == "worker" for process in running):
         return "run `kill PID` on the host of each worker, which then finishes its calls and exits"
     return (
         "run `flowctl down` if `flowctl up` started them; otherwise stop all schedulers and agents"
@@ -129,19 +114,19 @@ def _recorded(database: Database, schema: int, now: int) -> Iterator[OldProcess]
     yield from _leader(database, schema)
     agents = _agents(database, schema)
     for name, agent in agents.items():
-        if agent.release:
-            yield OldProcess("agent", name, agent.host, agent.pid, agent.release, agent.until)
+        if agent.old_release:
+            yield OldProcess("agent", name, agent.host, agent.pid, agent.old_release, agent.until)
     yield from _workers(database, schema, agents, now)
 
 
 def _leader(database: Database, schema: int) -> Iterator[OldProcess]:
-    """Yield the leader, unless it has reported its extensions in its term, as those of 0.5.0 do."""
-    report = "extensions" if schema == OLDEST_SCHEMA else "'{}'"
-    query = f"SELECT holder, term, expires_at, {report} FROM lease WHERE name = 'leader'"
-    for holder, term, expires_at, extensions in database.execute(query).fetchall():
-        if decoding.decode(extensions, SchedulerExtensions).term != term:
-            name = holder.partition("#")[0]  # by default the name of its host
-            yield OldProcess("scheduler", name, "", 0, _EARLIER, expires_at)
+    """Yield the leader, unless it has a record in `scheduler`, as those of 0.6.0 do."""
+    query = "SELECT holder, expires_at FROM lease WHERE name = 'leader'"
+    if schema == OLDEST_SCHEMA:
+        query += " AND holder NOT IN (SELECT holder FROM scheduler)"
+    for holder, expires_at in database.execute(query).fetchall():
+        name = holder.partition("#")[0]  # by default the name of its host
+        yield OldProcess("scheduler", name, "", 0, _EARLIER, expires_at)
 
 
 def _agents(database: Database, schema: int) -> dict[str, _Agent]:
@@ -153,14 +138,16 @@ def _agents(database: Database, schema: int) -> dict[str, _Agent]:
 
 
 def _old_release(version: str, schema: int) -> str:
-    """Return the release of an agent that reports this version; empty from 0.5.0 on.
+    """Return the release of an agent that reports this version; empty from 0.6.0 on.
 
-    >>> [_old_release(version, 39) for version in ("0.1.0", "0.4.0", "0.5.0", "0.10.0")]
-    ['0.1.0 or 0.2.0', '0.4.0', '', '']
+    >>> [_old_release(version, 43) for version in ("0.1.0", "0.5.0", "0.6.0", "0.10.0")]
+    ['0.1.0 or 0.2.0', '0.5.0', '', '']
     """
-    if tuple(map(int, re.findall(r"\d+", version))) >= _OLDEST_VERSION:
-        return "" if schema == OLDEST_SCHEMA else _EARLIER
-    return "0.1.0 or 0.2.0" if version == "0.1.0" else version
+    if version == "0.1.0":
+        return "0.1.0 or 0.2.0"
+    if is_older(version, PREVIOUS):
+        return version
+    return "" if schema == OLDEST_SCHEMA else _EARLIER
 
 
 def _workers(
@@ -170,49 +157,29 @@ def _workers(
     # A confirmation far ahead tells nothing: the lease is long, or a clock was set back.
     confirmed = {
         process: until
-        for process, until in _confirmations(database, schema).items()
+        for process, until in _old_confirmations(database, schema).items()
         if until < now + _CLOCK_ERROR
     }
-    adopted = _adopted_workers(database) if schema == OLDEST_SCHEMA else set()
-    for name, pid, agent_name, _, heartbeat_at in database.execute(_WORKERS).fetchall():
+    for name, pid, agent_name, heartbeat_at in database.execute(_WORKERS).fetchall():
         agent = agents.get(agent_name, _Agent("", 0, "", 0))
-        until = confirmed.pop(process_name(name, pid), heartbeat_at + _WORKER_SILENCE)
-        if agent.release or name in adopted or schema < OLDEST_SCHEMA:
-            yield OldProcess("worker", name, agent.host, pid, _EARLIER, max(until, agent.until))
-    if schema < OLDEST_SCHEMA:
-        # The row of a worker is deleted when its host is lost, although it may still run a call.
-        for process, until in sorted(confirmed.items()):
-            name, _, pid = process.rpartition(":")
-            yield OldProcess("worker", name, "", int(pid), _EARLIER, until)
+        process = process_name(name, pid)
+        if schema == OLDEST_SCHEMA and not agent.old_release and process not in confirmed:
+            continue
+        until = confirmed.pop(process, heartbeat_at + _WORKER_SILENCE)
+        if agent.old_release:
+            until = max(until, agent.until)
+        yield OldProcess("worker", name, agent.host, pid, _EARLIER, until)
+    # The row of a worker is deleted when its host is lost, although it may still run a call.
+    for process, until in sorted(confirmed.items()):
+        name, _, pid = process.rpartition(":")
+        yield OldProcess("worker", name, "", int(pid), _EARLIER, until)
 
 
-def _confirmations(database: Database, schema: int) -> dict[str, int]:
-    """Return when the confirmation of each worker process expires; a running one renews it."""
+def _old_confirmations(database: Database, schema: int) -> dict[str, int]:
+    """Return when the confirmation of each old worker process expires; a running one renews it."""
     query = "SELECT worker || ':' || pid, expires_at FROM worker_report WHERE expires_at > 0"
+    if schema == OLDEST_SCHEMA:
+        query += " AND release_expires_at <> expires_at"
     if schema < _REPORTS_SCHEMA:
         query = "SELECT holder, expires_at FROM lease WHERE substr(name, 1, 10) = 'cancelled/'"
     return dict(database.execute(query).fetchall())
-
-
-def _adopted_workers(database: Database) -> set[str]:
-    """Return the workers that are older than 0.5.0, even if their agent has been upgraded since.
-
-    Such a worker records no version in its calls. One without recent calls is old if it was started
-    before the migration to 0.5.0. Either is void if its process has been replaced since.
-    """
-    query = f"SELECT applied_at FROM schema_version WHERE version = {OLDEST_SCHEMA}"
-    (migrated_at,) = database.execute(query).fetchone()
-    workers = database.execute(_WORKERS).fetchall()
-    seen_at = {
-        name: migrated_at for name, _, _, created_at, _ in workers if created_at < migrated_at
-    }
-    for name, has_version, at in database.execute(_LAST_CALLS).fetchall():
-        if has_version:
-            seen_at.pop(name, None)
-        elif at > migrated_at:
-            seen_at[name] = at
-    query = _LAST_STARTS.format(find=database.driver.words["find"])
-    started_at = dict(database.execute(query).fetchall())
-    # Before the oldest event that is kept, a replacement would have left no trace.
-    (known_since,) = database.execute("SELECT COALESCE(MIN(at), 0) FROM event").fetchone()
-    return {name for name, at in seen_at.items() if max(known_since, started_at.get(name, 0)) <= at}

@@ -1,4 +1,4 @@
-"""Lets senders read the database of 0.5.0, so that applications can be upgraded before their cluster.
+"""Lets senders read the database of 0.6.0, so that applications can be upgraded before their cluster.
 
 Queries get the values that the migrations would give: defaults for new columns, and no rows for new tables.
 A new table that is not listed here, and every write to something new, raises `SchemaMismatch`.
@@ -12,10 +12,8 @@ from pathlib import Path
 
 _MIGRATIONS = Path(__file__).parents[1] / "migrations"
 _ADDED = re.compile(r"^ALTER TABLE (\w+) ADD COLUMN (\w+) .*?(?: DEFAULT (.*))?;", re.MULTILINE)
-_NEW_TABLES = {
-    "name_change": "0 AS seq, 0 AS at, '' AS network, '' AS old, '' AS new, FALSE AS keeps_keys",
-    "reused_key": "'' AS network, '' AS first_id, '' AS call_id, 0 AS at",
-}
+_NEW_TABLES: dict[str, str] = {}
+"""The new tables that senders read, with a value for each column."""
 
 
 @lru_cache(1000)

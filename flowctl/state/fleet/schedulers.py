@@ -7,7 +7,6 @@ from datetime import datetime, timedelta
 from msgspec import structs
 
 from flowctl.model.cluster.fleet import Lease, Scheduler, SchedulerRole
-from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.state.db.database import Repository, snapshot, telemetry_writing, writing
 from flowctl.state.db.rows import delete, insert, load, select, server_time, update
@@ -63,13 +62,13 @@ class Schedulers(Repository):
 
     @snapshot
     def schedulers(self) -> list[Scheduler]:
-        """Return the schedulers, the leader first; of those up to 0.5.0, only a leader is known."""
+        """Return the schedulers, the leader first."""
         now = server_time(self.database)
         found = {item.holder: item for item in self._recorded(now)}
         is_held = (LeaseRow.name == "leader", LeaseRow.expires_at > now)
         for lease in load(self.database, Lease, LeaseRow, *is_held):
             found[lease.holder] = structs.replace(
-                found.get(lease.holder) or Scheduler(holder=lease.holder, release=UNREPORTED),
+                found.get(lease.holder) or Scheduler(holder=lease.holder, release=""),
                 role=SchedulerRole.LEADER,
                 term=lease.term,
                 expires_at=lease.expires_at,

@@ -283,8 +283,6 @@ class Scheduling(Repository):
         if lease is None or (lease.holder, lease.term) != (holder, term):
             return None
         if new:
-            # At once: programs of 0.5.0 refuse extensions and canaries in a term without a report.
-            update(self.database, LeaseRow, [_LEADER], extensions=SchedulerExtensions(term=term))
             record(self.database, "scheduler", holder, "leads", f"term {term}")
         return lease
 

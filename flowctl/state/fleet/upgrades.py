@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.model.cluster.fleet import PREVIOUS, Worker
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import bump_revision, lock_desired_state, record, select, update
 from flowctl.state.db.tables import AgentRow, WorkerRow
-from flowctl.state.db.traffic_tables import LeaseRow, SchedulerRow, WorkerReportRow
+from flowctl.state.db.traffic_tables import SchedulerRow, WorkerReportRow
 
 
 class Upgrades(Repository):
@@ -16,23 +17,16 @@ class Upgrades(Repository):
 
     @reading
     def has_older_processes(self) -> bool:
-        """Return whether a worker of 0.5.0 runs, its scheduler leads, or its agent is recorded: that may return."""
+        """Return whether a worker or scheduler of the previous release runs, or such an agent may return."""
         database = self.database.unlimited
         if database.is_older:
             return True
         now = database.clock.now()
-        report = WorkerReportRow
-        workers = (report.expires_at > now, report.release_expires_at != report.expires_at)
-        # Schedulers of 0.5.0 have no record. They end expired and orphaned calls, also the steps of compositions.
-        leader = (
-            LeaseRow.name == "leader",
-            LeaseRow.expires_at > now,
-            LeaseRow.holder.not_in(SchedulerRow.select(SchedulerRow.holder)),
-        )
-        return bool(
-            select(database, [AgentRow.version], AgentRow.version == PREVIOUS, limit=1)
-            or select(database, [report.expires_at], *workers, limit=1)
-            or select(database, [LeaseRow.name], *leader, limit=1)
+        if select(database, [AgentRow.version], AgentRow.version == PREVIOUS, limit=1):
+            return True
+        return any(
+            select(database, [row.release], row.release == PREVIOUS, row.expires_at > now, limit=1)
+            for row in (WorkerReportRow, SchedulerRow)
         )
 
     @writing

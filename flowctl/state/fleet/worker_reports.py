@@ -13,7 +13,6 @@ from collections.abc import Collection, Iterable
 from datetime import timedelta
 from typing import Any
 
-from flowctl.model.cluster.releases import UNREPORTED
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import ALIVE, WorkerStatus
@@ -45,7 +44,7 @@ class WorkerReports(Repository):
             last_cancellation=confirmation.position,
             expires_at=until,
             release=confirmation.release,
-            release_expires_at=until,
+            release_expires_at=until,  # otherwise programs of 0.6.0 take it for one of 0.5.0
         )
 
     @telemetry_writing
@@ -110,14 +109,9 @@ class WorkerReports(Repository):
 
         A process that is missing has received no message yet. One that is listed may have ended.
         """
-        row = WorkerReportRow
-        fields = (row.worker, row.pid, row.release, row.release_expires_at, row.expires_at)
-        return {
-            (worker, pid): release if release_expires_at == expires_at else UNREPORTED
-            for worker, pid, release, release_expires_at, expires_at in select(
-                self.database, fields, _HAS_CONFIRMED
-            )
-        }
+        fields = (WorkerReportRow.worker, WorkerReportRow.pid, WorkerReportRow.release)
+        rows = select(self.database, fields, _HAS_CONFIRMED)
+        return {(worker, pid): release for worker, pid, release in rows}
 
     @snapshot
     def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:

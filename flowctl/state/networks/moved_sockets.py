@@ -55,7 +55,6 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
     _protect_streams(database, changes)
     if moves(changes):
         _protect_joins(database, changes)
-        name_changes.record_key_scopes(database, changes.network)
     if changes.of("network", "add") and not is_restored:
         name_changes.forget_former_values(database, f"{changes.network}.")
 

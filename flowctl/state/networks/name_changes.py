@@ -37,7 +37,7 @@ from flowctl.state.db.traffic_tables import (
 from flowctl.state.networks.removal import forget_used_values, reopen_waits
 
 _RENAMING = "renaming"
-"""The action of the events from which schedulers of 0.5.0 learn of new names."""
+"""The action of the events that report new names."""
 
 
 def history(database: Database) -> NameHistory:
@@ -215,12 +215,6 @@ def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) 
 
 def _renamed(column: Any, old: str, new: str) -> Any:
     return Value(new).concat(fn.SUBSTR(column, len(old) + 1))
-
-
-def record_key_scopes(database: Database, network: str) -> None:
-    """Write the scope of keys for the sockets that a program of 0.5.0 has added; call it before their names change."""
-    where = [SocketRow.network == network, SocketRow.key_scope == ""]
-    update(database, SocketRow, where, key_scope=SocketRow.queue)
 
 
 def is_covered(column: Any, name: str) -> Any:

@@ -62,7 +62,7 @@ class Tags(Repository):
 
     @idempotent_writing
     def _add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
-        insert_rows(self.database, "run_tag", *_stored(self.database, rows, at))
+        insert_rows(self.database, "run_tag", _COLUMNS, _stored(rows, at))
 
     @telemetry_writing
     def add_ahead(self, rows: Sequence[TagRow], at: datetime) -> None:
@@ -183,18 +183,12 @@ def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) 
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
-    insert_new(database, "run_tag", *_stored(database, rows, at))
+    insert_new(database, "run_tag", _COLUMNS, _stored(rows, at))
 
 
-def _stored(
-    database: Database, rows: Sequence[TagRow], at: datetime
-) -> tuple[Sequence[str], list[Row]]:
-    """Return the columns and the rows; these are sorted, so that transactions lock them in the same order."""
-    time = (micros(at),)
-    if database.is_older:
-        columns = [name for name in _COLUMNS if name != "call_id"]
-        return columns, sorted({row[:-1] + time for row in rows})
-    return _COLUMNS, [row + time for row in sorted(rows)]
+def _stored(rows: Sequence[TagRow], at: datetime) -> list[Row]:
+    """Return the rows with their time, sorted so that transactions lock them in the same order."""
+    return [(*row, micros(at)) for row in sorted(rows)]
 
 
 def _reads_inputs(database: Database) -> bool:

@@ -96,8 +96,6 @@ class Renaming(Repository):
         flow_queries.refuse_in_rollout(self.database, network, [old])
         copies = renamed_copies.copies(self.database, network, old, new)
         renamed_copies.check(self.database, network, old, copies)
-        for name in {network, *(copy.network for copy in copies)}:
-            name_changes.record_key_scopes(self.database, name)
         self._rename(network, old, new)
         for copy in copies:
             renamed_copies.follow(self.database, copy)
@@ -194,7 +192,6 @@ class Renaming(Repository):
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
         flow_queries.refuse_in_rollout(self.database, old)
-        name_changes.record_key_scopes(self.database, old)
         renamed_links.rename(self.database, f"{old}/", f"{new}/")
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
@@ -230,7 +227,7 @@ class Renaming(Repository):
     def return_values(self, sockets: Sequence[str]) -> int:
         """Send values back to their queues that were joined under these former names; return their number.
 
-        A worker of 0.5.0 stores such values until it has read the new name of its socket.
+        Workers of 0.5.0 stored such values until they had read the new name of their socket.
         """
         lock_socket_names(self.database, is_changing=False)
         # An undo may have returned one of these names since the caller has read them.

@@ -54,10 +54,6 @@ def test_each_worker_gets_the_canary_once_and_stays_when_it_is_withdrawn() -> No
     assert play.lists(make_assignment()) == []
 
 
-def test_a_worker_of_an_earlier_release_is_replaced() -> None:
-    assert f"drain {PARSE}" in running_agent(canary=None).lists(in_rollout("r1"))
-
-
 def test_the_canary_gets_its_share_of_the_runs_that_begin_after_the_division() -> None:
     before = datetime.now(UTC)
     runs = [new_id() for _ in range(5000)]

@@ -19,7 +19,6 @@ from agentd.worker.agent_signs import ATTENTIVE_FOR
 from agentd.worker.assignment_watcher import REST, AssignmentWatcher
 from flowctl import __version__
 from flowctl.clock import SystemClock
-from flowctl.model.cluster.fleet import PREVIOUS
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.ids import RunId
@@ -154,11 +153,6 @@ def test_workers_poll_while_no_scheduler_fires_timers(
     assert is_calm(control)
     monkeypatch.setattr(lookout, "OVERDUE", -lookout.SOON)
     assert not is_calm(control), "a leader may be cut off from the broker"
-
-
-def test_workers_poll_during_an_upgrade(control: Control) -> None:
-    stores.beat(control.store, "h0", version=PREVIOUS)
-    assert not is_calm(control)
 
 
 def test_a_check_expires(control: Control) -> None:

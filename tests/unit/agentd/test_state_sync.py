@@ -102,9 +102,6 @@ class Store:
     def last_cancellation(self) -> int:
         return 0
 
-    def has_older_processes(self) -> bool:
-        return False
-
     def seconds_left(self) -> None:
         return None
 

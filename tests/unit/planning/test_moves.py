@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.cluster.fleet import PREVIOUS, Resources, WrittenCopy
+from flowctl.model.cluster.fleet import Resources, WrittenCopy
 from flowctl.model.cluster.placement import Create, Resume, Retire
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.limits import Scale
@@ -270,11 +270,3 @@ def test_a_drain_respects_a_strategy_that_declines():
     world.run(10)
     assert world.steps == []
     assert world.staying == [("p0.deploy1", 'placement strategy "cheapest" chose no other host')]
-
-
-@pytest.mark.parametrize(("concurrency", "moved"), [(1, 0), (2, 2)])
-def test_a_serial_processor_stays_while_an_agent_of_the_previous_release_exists(concurrency, moved):
-    world = crowded(2, concurrency)
-    world.change_agent("h1", version=PREVIOUS)
-    world.run(30)
-    assert world.load().get("h2", 0) == moved

@@ -52,16 +52,13 @@ def test_a_standby_is_listed_and_missed_until_it_is_deleted(control: Control) ->
     assert sentences(control, "standby") == []
 
 
-@pytest.mark.parametrize(("version", "count"), [(flowctl.__version__, 1), ("0.5.0", 0)])
-def test_the_scheduler_of_an_installed_host_is_missed_if_it_would_report(
-    control: Control, version: str, count: int
-) -> None:
+def test_the_scheduler_of_an_installed_host_is_missed(control: Control) -> None:
     start_scheduler(control, "h1")
     start_scheduler(control, "h2")
-    stores.beat(control.store, "h3", version=version)
+    stores.beat(control.store, "h3")
     control.store.hosts.put([Host(address=name, roles=(SCHEDULER,)) for name in ("h1", "h3")])
     expected = "the scheduler of host h3 does not run; flowctl host install h3 starts it"
-    assert sentences(control, "standby") == [expected] * count
+    assert sentences(control, "standby") == [expected]
 
 
 def test_an_incomplete_installation_is_a_finding(control: Control) -> None:
