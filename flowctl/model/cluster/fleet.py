@@ -139,6 +139,20 @@ class LongCall(Struct, frozen=True, kw_only=True):
     line: str = ""
     """Where its function is; empty if that is unknown."""
     is_stream: bool = False
+    batch_size: int = 0
+    """If it stands for a batch, the number of calls in it."""
+    timeout: float = 0.0
+    """Seconds that it may run by the settings with which it started, or by those of Celery."""
+
+
+class QueueWait(Struct, frozen=True, kw_only=True):
+    """Outputs of a worker that wait for room in a queue."""
+
+    queue: str
+    sockets: tuple[str, ...]
+    """Those whose calls wait for the outputs, as `processor.socket`."""
+    since: datetime
+    """When the queue last had room for one."""
 
 
 class CallReport(Struct, frozen=True, kw_only=True):
@@ -150,6 +164,8 @@ class CallReport(Struct, frozen=True, kw_only=True):
     """For each socket, the one that has not moved for the longest time."""
     waits_for_queue: bool = False
     """Whether its outputs wait for the consumer of a full queue."""
+    queue_waits: tuple[QueueWait, ...] = ()
+    """Those of these queues that have had no room for some seconds."""
 
 
 class Worker(Record, frozen=True, kw_only=True):
