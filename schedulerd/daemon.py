@@ -293,6 +293,8 @@ class Daemon:
         # Polling without adaptors would be a tenth of the cost of an idle scheduler
         if control.settings.adaptors:
             tasks += ((PROMPT, 0.5, "adaptors", lambda leader: leader.adaptors.run()),)
+        if not control.settings.state.startswith("sqlite:"):
+            tasks += ((OLD, scaled(5.0), "moved events", self._correct_moved_events),)
         for thread, seconds, name, act in tasks:
             self._timer.every(seconds, partial(self._act, name, act), thread=thread)
 
@@ -302,6 +304,11 @@ class Daemon:
 
     def _reset_unattended(self, _tasks: LeaderTasks) -> int:
         return self._control.store.traffic.owners.reset_unattended()
+
+    def _correct_moved_events(self, _tasks: LeaderTasks) -> int:
+        if is_corrected := self._control.store.events.correct_moved():
+            log.info("the database was moved from another server; its events are renumbered")
+        return is_corrected
 
     def _rescale(self, tasks: LeaderTasks) -> int:
         return 0 if self._observe else tasks.autoscaler.run()

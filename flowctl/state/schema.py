@@ -216,10 +216,10 @@ class Schema(Repository):
             postgres_commit.install(self.database)
         if last == required_version():
             from flowctl.state.accounts import account_sql
-            from flowctl.state.db import transaction_ids
+            from flowctl.state.db.transaction_ids import TransactionIds
 
             account_sql.refresh(self.database)
-            transaction_ids.correct(self.database)
+            TransactionIds(self.database).correct()
         return applied
 
     def _lock(self) -> None:

@@ -30,6 +30,7 @@ def batches_after(
     If no further ones exist, the last item is the position to continue from, without an event.
     """
     clock, events = control.clock, control.store.events
+    mark = events.relocate(mark)
     newest, until = events.mark(), clock.monotonic() + LONGEST
     while newest > mark:
         found = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
@@ -77,10 +78,9 @@ class CallCounter:
         """Load the totals, and return the position to continue from."""
         store = self._control.store
         self._totals = store.call_totals.read()
-        stored, newest = store.call_totals.mark(), store.events.mark()
-        # After a restoration to another database server, the stored position may never be reached
-        mark = newest if stored is None else min(stored, newest)
-        if mark != stored:
+        mark = store.call_totals.mark()
+        if mark is None:
+            mark = store.events.mark()
             store.call_totals.record({}, mark, term=self._term)
         return mark
 

@@ -73,9 +73,8 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
     # First, so that a call which ends meanwhile is among the running or the ended ones.
     now = control.clock.now()
     running = list(_running(control, rollout, now))
-    newest, is_complete = control.store.events.mark(), False
-    # After a restoration to another database server, the stored position may never be reached.
-    begin = min(parse_mark(evidence.mark), newest) if evidence.mark else newest
+    is_complete = False
+    begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
     for mark, event in batches_after(control, begin, rollout.network):
         evidence.mark, is_complete = str(mark), event is None
         if event and event.object in rollout.previous:

@@ -1,44 +1,89 @@
-"""A database that `pg_restore` moved to a new server, whose transaction IDs begin low again."""
+"""A database that a dump moved to a new server, whose transaction IDs begin low again."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import closing
 
 import psycopg2
+import pytest
 
+from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
+from flowctl.state.db import transaction_ids
 from flowctl.state.store import Store, open_store
 from tests import stores
 
+AHEAD = 99_999_999_999
 
-def read_objects(store: Store, name: str) -> list[str]:
-    """Return the objects of the events after the position of a reader."""
-    position = store.events.cursor(name)
+
+def add(store: Store, name: str) -> None:
+    store.events.add([Event(id=0, at=stores.NOON, kind="test", object=name, action="", note="")])
+
+
+def read_after(store: Store, position: Mark | None) -> list[str]:
     assert position is not None
-    return [event.object for _, event in store.events.stream(position)]
+    return [event.object for _, event in store.events.stream(store.events.relocate(position))]
 
 
-def test_events_are_shown_after_a_migration(postgres_empty_url: str) -> None:
+def execute(url: str, statement: str) -> None:
+    with closing(psycopg2.connect(url)) as server, server.cursor() as cursor:
+        cursor.execute(statement)
+        server.commit()
+
+
+@pytest.fixture
+def moved(postgres_empty_url: str) -> Iterator[Store]:
+    """A store whose reader has one event left from the old server, and one from the new one."""
     with closing(open_store(postgres_empty_url)) as store:
         store.migrate()
+        for name in ("first", "read", "unread"):
+            add(store, name)
+        execute(postgres_empty_url, f"UPDATE event SET written_by = ({AHEAD} + id)::text::xid8")
+        store.events.advance("reader", Mark(AHEAD + 2, 2))
+        add(store, "new")
+        yield store
 
-        def add(name: str) -> None:
-            event = Event(
-                id=0, at=stores.NOON, kind="test", object=name, action="made", note="", network="", run_id="",
-            )  # fmt: skip
-            store.events.add([event])
 
-        add("read")
-        store.events.advance("reader", store.events.mark())
-        add("unread")
-        with closing(psycopg2.connect(postgres_empty_url)) as server, server.cursor() as cursor:
-            cursor.execute("UPDATE event SET written_by = '99999999999'")
-            cursor.execute("UPDATE counter SET value = 99999999999 WHERE name = 'reader.writer'")
-            server.commit()
-        add("new")
-        assert read_objects(store, "reader") == []
-        assert store.migrate() == []
-        add("newer")
-        assert "unread" in read_objects(store, "reader")
-        assert "read" not in read_objects(store, "reader")
-        assert read_objects(store, "reader")[-1] == "newer"
+@pytest.mark.quick
+def test_readers_continue_where_they_were(moved: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transaction_ids, "BATCH", 2)
+    assert read_after(moved, moved.events.cursor("reader")) == []
+    assert moved.events.has_moved()
+    assert moved.events.first_held_at() is None
+    assert moved.events.correct_moved()
+    add(moved, "newer")
+    assert read_after(moved, moved.events.cursor("reader")) == ["unread", "new", "newer"]
+    assert read_after(moved, Mark(AHEAD + 3, 3)) == ["new", "newer"]
+    assert not moved.events.correct_moved()
+
+
+def test_a_migration_corrects_the_events(moved: Store) -> None:
+    assert moved.migrate() == []
+    assert read_after(moved, moved.events.cursor("reader")) == ["unread", "new"]
+
+
+def test_an_unread_event_with_a_lower_id_is_not_skipped(
+    moved: Store, postgres_empty_url: str
+) -> None:
+    execute(postgres_empty_url, f"UPDATE event SET written_by = '{AHEAD + 9}' WHERE id = 1")
+    moved.events.correct_moved()
+    assert "first" in read_after(moved, moved.events.cursor("reader"))
+
+
+def test_a_reader_of_the_new_server_gets_no_moved_events(moved: Store) -> None:
+    moved.events.advance("later", moved.events.mark())
+    moved.events.correct_moved()
+    assert read_after(moved, moved.events.cursor("later")) == []
+
+
+def test_a_position_is_found_after_the_new_server_has_passed_it(moved: Store) -> None:
+    moved.events.correct_moved()
+    assert read_after(moved, Mark(moved.events.mark().writer, 2)) == ["unread", "new"]
+
+
+def test_a_position_is_found_when_its_events_have_expired(
+    moved: Store, postgres_empty_url: str
+) -> None:
+    execute(postgres_empty_url, "DELETE FROM event WHERE id <= 3")
+    assert read_after(moved, moved.events.cursor("reader")) == ["new"]

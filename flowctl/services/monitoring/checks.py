@@ -256,6 +256,13 @@ def _clocks(seen: Observation) -> Iterator[Finding]:
 
 
 def _transactions(seen: Observation) -> Iterator[Finding]:
+    if seen.control.store.events.has_moved():
+        text = (
+            "the database was moved from another server:"
+            " `listen`, adaptors and counters of calls wait until its events are renumbered"
+        )
+        remedy = "the scheduler does that when it runs; or: flowctl db migrate"
+        yield Finding("transactions", Severity.NOTICE, text, remedy)
     since = seen.control.store.events.first_held_at()
     seconds = (seen.control.clock.now() - since).total_seconds() if since else 0.0
     if seconds >= _LONG_TRANSACTION:

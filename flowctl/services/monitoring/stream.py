@@ -67,6 +67,7 @@ def read(
 
     `limit` counts events; one event contains all calls that were committed together.
     """
+    after = control.store.events.relocate(after)
     begin = after._replace(id=after.id - 1) if after.nth else after
     network = scope(control, event_filter.network)
     found = control.store.events.stream(begin, network=network, limit=limit)

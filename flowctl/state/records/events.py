@@ -17,6 +17,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
 from flowctl.state.db.tables import CounterRow
 from flowctl.state.db.traffic_tables import EventRow
+from flowctl.state.db.transaction_ids import NEXT_ID, TransactionIds
 from flowctl.state.records.retention import event_may_expire
 
 
@@ -123,9 +124,21 @@ class Events(Repository):
         """Return the time of the first event that `stream` holds back because of an open transaction."""
         if not _stable_condition(self.database):
             return None
-        held, order = SQL(f"written_by >= {_HORIZON}"), _order(self.database)
-        rows = select(self.database, [EventRow.at], held, order=order, limit=1)
+        held = SQL(f"written_by >= {_HORIZON} AND written_by < {NEXT_ID}")
+        rows = select(self.database, [EventRow.at], held, order=_order(self.database), limit=1)
         return rows[0][0] if rows else None
+
+    def has_moved(self) -> bool:
+        """Return whether `stream` holds events back because another server has written them."""
+        return TransactionIds(self.database).has_moved_events()
+
+    def correct_moved(self) -> bool:
+        """Let `stream` return the events of another server; return whether there were any."""
+        return TransactionIds(self.database).correct()
+
+    def relocate(self, mark: Mark) -> Mark:
+        """Return the position to continue from; it differs if the mark is from another server."""
+        return TransactionIds(self.database).relocate(mark)
 
     @reading
     def cursor(self, name: str) -> Mark | None:
