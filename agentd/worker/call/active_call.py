@@ -114,6 +114,8 @@ class ActiveCall(Struct):
     """What it printed; None if nothing."""
     line: str = ""
     """Where its executor last reported its function to be."""
+    own_timeout: float = 0.0
+    """The time limit that its executor reported with the line, for a task of Celery."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
     suspect: bool = False

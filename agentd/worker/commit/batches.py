@@ -23,6 +23,7 @@ from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.calls.values import NULL, Value, check_size
+from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
@@ -147,12 +148,12 @@ class CommitterCallbacks:
     """Call this when the deliveries that were received until now have passed the admission."""
     on_error: Callable[[str], None]
     """Why state or broker are unavailable; empty when they answer again."""
-    full: Callable[[str], None]
-    """Outputs wait for this full queue; empty when none do."""
+    full: Callable[[list[QueueWait]], None]
+    """Outputs wait for these full queues, and no others."""
     resume: Callable[[Stream, int], None]
     """This stream may send so many further portions."""
-    hold: Callable[[str], None]
-    """Streams wait for this long queue; empty when none do."""
+    hold: Callable[[list[QueueWait]], None]
+    """Streams wait for these long queues, and no others."""
     assignment: Callable[[], Assignment]
     """Return the latest assignment."""
     tick: Callable[[], None]
