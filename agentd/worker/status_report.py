@@ -16,7 +16,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
-from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL, CallReport, LongCall
+from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL, CallReport, LongCall, QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from flowctl.system.files import write_atomically
@@ -49,6 +49,7 @@ class WorkerSnapshot:
     blocked_at: str = ""
     """The line that recently blocked the event loop of an executor with many calls."""
     long_calls: tuple[LongCall, ...] = ()
+    queue_waits: tuple[QueueWait, ...] = ()
 
 
 def snapshot(
@@ -94,6 +95,8 @@ def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ..
                 since=call.started_at + timedelta(seconds=int(_moved_at(call, now) - call.started)),
                 line=call.line,
                 is_stream=call.stream is not None,
+                batch_size=len(call.members),
+                timeout=max(call.time_limit(call.route.processor.spec.timeout), call.own_timeout),
             )
     return tuple(found.values())[:_MOST_LONG_CALLS]
 
@@ -195,6 +198,7 @@ class StatusReporter:
                     ended=self._calls,
                     long_calls=view.long_calls,
                     waits_for_queue=bool(self._full or self._long),
+                    queue_waits=view.queue_waits,
                 ),
             ),
         )

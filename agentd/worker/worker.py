@@ -8,6 +8,8 @@ from __future__ import annotations
 import logging
 import selectors
 from collections.abc import Collection, Sequence
+from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 from math import inf
 from typing import Any
@@ -32,7 +34,7 @@ from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer, idle_tick
 from agentd.worker.inbox import Inbox
 from agentd.worker.intake.admission import Admission, Decisions
-from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer
+from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer, Tag
 from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.partition_demand import (
     Demand,
@@ -50,6 +52,7 @@ from flowctl import __version__
 from flowctl.broker.base import Broken, Delivery
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.cluster.fleet import LONG_CALL, QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.services.control import Control
 
@@ -88,6 +91,11 @@ class Worker:
         self._window = 0
         """The window of the executors from which the prefetch was last derived."""
         self._has_timeouts, self._partitions = False, PartitionIntake()
+        self._waiting_senders: set[str] = set()
+        """The sockets whose calls wait for a full queue now."""
+        self._stream_waits: Sequence[QueueWait] = ()
+        self._lanes_due = inf
+        """When sockets that have left the shared lanes are consumed again."""
         callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken,
             self._on_yielded, self._on_requested,
@@ -151,9 +159,9 @@ class Worker:
             counted=inbox.callback_for(self._on_counted),
             post=inbox.post,
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
-            full=inbox.callback_for(self._reporter.wait_for),
+            full=inbox.callback_for(self._on_full_queues),
             resume=lambda stream, portions: inbox.run(partial(self._resume, stream, portions)),
-            hold=inbox.callback_for(self._reporter.hold_streams),
+            hold=inbox.callback_for(self._on_long_queues),
             assignment=self._latest_assignment,
             tick=self._watcher.tick,
             pace=lambda: self._watcher.pace,
@@ -246,6 +254,19 @@ class Worker:
 
     def _consume(self) -> None:
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
+
+    def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
+        """Give the senders separate lanes, so that their unacknowledged calls stop no other socket."""
+        self._reporter.wait_for(waits[0].queue if waits else "")
+        self._waiting_senders = {socket for wait in waits for socket in wait.sockets}
+        if new := self._waiting_senders - self._triage.blocked.keys():
+            self._lanes_due = self._triage.block(new)
+            self._consume()
+            self._tick()
+
+    def _on_long_queues(self, waits: Sequence[QueueWait]) -> None:
+        self._reporter.hold_streams(waits[0].queue if waits else "")
+        self._stream_waits = waits
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start the executors of an assignment; those that run are replaced only if their setup changed."""
@@ -378,7 +399,10 @@ class Worker:
             self._set_prefetch()
 
     def _on_counted(self, filled: Sequence[str]) -> None:
-        self._admission.backlogs.report(filled, self._clock.monotonic())
+        # Lower priorities do not wait for calls that cannot end.
+        routes = self._triage.routes.items()
+        stopped = {queue for queue, route in routes if route.socket.name in self._waiting_senders}
+        self._admission.backlogs.report(set(filled) - stopped, self._clock.monotonic())
 
     def _carry_out(self, decisions: Decisions) -> None:
         self._pass_to_committer(decisions)
@@ -480,6 +504,11 @@ class Worker:
         now = self._clock.monotonic()
         self._next_tick = now + (idle_tick(self._setup) if self._stable.pool.is_idle else TICK)
         self._timeout_at = inf
+        if now < self._lanes_due:
+            self._next_tick = min(self._next_tick, self._lanes_due)
+        elif self._partitions.is_connected:  # a new lane needs the broker
+            self._lanes_due = inf
+            self._consume()
         if self.shutdown.has_begun and not self._stable.has_batches:
             self._sides.stop()
             self._committer.queue_watch.is_off = True
@@ -550,11 +579,22 @@ class Worker:
 
     def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
         """Set how many deliveries each lane holds, and how many held calls are taken."""
-        self._consumer.window(windows | self._partitions.windows(accepts=accepts))
+        windows_of_intake = self._partitions.windows(accepts=accepts)
+        self._consumer.window(windows | windows_of_intake, self._deliveries_of_blocked())
         capacity = sum(executor.capacity for executor in self._stable.pool.within_size())
         window = min(self._prefetch, taken_window(self._stable.pace, capacity) + self._sides.extra)
         if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):
             self._committer.demand(demand)
+
+    def _deliveries_of_blocked(self) -> list[tuple[str, Tag]]:
+        blocked = self._triage.blocked
+        calls = self._in_flight.values() if blocked else ()
+        return [
+            (call.route.queue, tag)
+            for call in calls
+            if call.route.socket.name in blocked
+            for tag in call.tags.copy()  # the committer takes them
+        ]
 
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
@@ -572,7 +612,12 @@ class Worker:
         now, pool = self._clock.monotonic(), self._stable.pool
         is_draining, canaries = self.shutdown.has_begun, self._sides.canary_pools
         view = snapshot(pool, self._assignment, now, is_draining=is_draining, canaries=canaries)
-        self._reporter.write(view, self._sides.report)
+        self._reporter.write(replace(view, queue_waits=self._long_waits()), self._sides.report)
+
+    def _long_waits(self) -> tuple[QueueWait, ...]:
+        before = self._clock.now() - timedelta(seconds=LONG_CALL)
+        waits = (*self._committer.full_queues(), *self._stream_waits)
+        return tuple(wait for wait in waits if wait.since < before)
 
     def _set_error(self, source: str, why: str) -> None:
         if self._reporter.set_outage(source, why):

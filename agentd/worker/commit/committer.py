@@ -1,8 +1,8 @@
 """The worker's thread that commits, publishes and acknowledges, in that order.
 
 All outcomes since the last commit go into one transaction (group commit). They are then published
-with pipelined confirms, and a batch is acknowledged only when all of it is confirmed. The next
-batch commits meanwhile.
+with pipelined confirms, and each call is acknowledged when its own outputs are confirmed. The next
+outcomes are committed meanwhile.
 
 A crash between any two steps leaves deliveries unacknowledged. When they are redelivered, their
 calls are found finished and only the committed outputs are published again, under the same ids.
@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -44,7 +44,9 @@ from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tags import TagRow
+from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.reports import process_name
+from flowctl.model.ids import CallId
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
@@ -128,6 +130,10 @@ class Committer:
         """Whether this worker is needed for held calls, even if it has no call."""
         return self._held.is_needed
 
+    def full_queues(self) -> list[QueueWait]:
+        """Return the full queues that outputs wait for."""
+        return self._outputs.waits()
+
     def demand(self, demand: Demand) -> None:
         """Store and take the calls of sockets with partitions as far as the worker accepts them."""
         self._queue.add(self._held.set_demand, [demand])
@@ -165,7 +171,7 @@ class Committer:
         self._queue.add(self._duplicates.release, [item.message.id for item in items])
         self.give_back([item.place for item in items if item.place])
         if steps := [step.as_repeat() for step in _outbox_entries(items)]:
-            self._outputs.publish(OutputBatch([], steps))
+            self._outputs.publish([OutputBatch([], steps)])
 
     def give_back(self, places: Sequence[Place]) -> None:
         """Let any worker take these held calls again, which were not started."""
@@ -263,29 +269,47 @@ class Committer:
         reach("worker.committed")
         self._end_leases(commits)
         # Only a recorded call does not run again if its message is redelivered.
-        won, lost, outcomes = OutputBatch([], [], acks_later=True), [], []
-        next_steps: list[Outgoing] = []
+        won, lost, outcomes = [], [], []
+        are_awaited = True
         for commit in commits:
             item, finished = commit.item, commit.finished
             if finished.record and finished.call.id not in committed.won:
                 lost.append(item)
                 continue
-            won.items.append(item)
-            won.outgoing += finished.outgoing
-            next_steps += committed.next_steps.get(finished.call.id, ())
+            won.append(commit)
             if is_awaited := item.is_awaited:
                 outcomes += replies_of(item, finished, took)
-            won.acks_later &= is_awaited and finished.record
-        won.outgoing = self._without_timers(won.outgoing)
-        is_single = len(won.items) == len(next_steps) == 1 and not won.outgoing
-        if not (is_single and self._callbacks.run_step(won.items[0], next_steps[0])):
-            won.outgoing += next_steps
+            are_awaited &= is_awaited and finished.record
+        batches = self._batches_of(won, committed.next_steps, acks_later=are_awaited)
         self._reply([*outcomes, *committed.answers])
-        self._outputs.publish(won)
+        self._outputs.publish(batches)
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(lost))
-            self._outputs.publish(OutputBatch(lost, []))
+            self._publish_each(lost, {})
+
+    def _batches_of(
+        self,
+        won: Sequence[Commit],
+        next_steps: Mapping[CallId, Sequence[Outgoing]],
+        *,
+        acks_later: bool,
+    ) -> list[OutputBatch]:
+        """Return a batch for each call that sends, and one for all others; run an eager step."""
+        silent = OutputBatch([], [], acks_later)
+        batches = [silent]
+        for commit in won:
+            item, finished = commit.item, commit.finished
+            steps = next_steps.get(finished.call.id, ())
+            if not (finished.outgoing or steps or item.stream):
+                silent.items.append(item)
+                continue
+            outgoing = self._without_timers(finished.outgoing)
+            is_single = len(won) == len(steps) == 1 and not outgoing
+            if not (is_single and self._callbacks.run_step(item, steps[0])):
+                outgoing += steps
+            batches.append(OutputBatch([item], outgoing, acks_later))
+        return batches if silent.items else batches[1:]
 
     def _end_leases(self, commits: list[Commit]) -> None:
         if self._held.has_taken:
@@ -309,22 +333,33 @@ class Committer:
             raise
         reach("worker.streamed")
         self._reply(done.notices())
-        batch = OutputBatch([], self._without_timers(done.outgoing), streams=done.calls)
-        batch.on_confirmed = partial(self.queue_watch.add, done.credits)
-        self._outputs.publish(batch)
+        batches = []
+        for call, outgoing, credit in done.streams:
+            batch = OutputBatch([], self._without_timers(outgoing), stream=call)
+            if credit:
+                batch.on_confirmed = partial(self.queue_watch.add, credit)
+            batches.append(batch)
+        self._outputs.publish(batches)
 
     def _serve(self, requests: list[CallRequest]) -> None:
         def publish(outgoing: list[Outgoing]) -> None:
-            self._outputs.publish(OutputBatch([], self._without_timers(outgoing)))
+            self._outputs.publish([OutputBatch([], self._without_timers(outgoing))])
 
         serve(Serving(self._control, publish), requests)
 
-    def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
+    def _publish_each(
+        self, items: Sequence[ActiveCall], outgoing: Mapping[CallId, list[Outgoing]]
+    ) -> None:
+        """Acknowledge each call after its own messages."""
+        batches = [OutputBatch([item], outgoing.get(item.message.id, [])) for item in items]
+        self._outputs.publish(batches)
+
+    def _without_timers(self, committed: Sequence[Outgoing]) -> list[Outgoing]:
         """Return the messages to publish now; the commit has stored those with a delay as timers."""
-        if delays := [message.delay for message in committed if message.delay]:
-            self._timers.expect(delays)
-            return [message for message in committed if not message.delay]
-        return committed
+        undelayed = [message for message in committed if not message.delay]
+        if len(undelayed) < len(committed):
+            self._timers.expect(message.delay for message in committed if message.delay)
+        return undelayed
 
     def _look_up(self, items: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(items)
@@ -332,9 +367,7 @@ class Committer:
         self._run_unless_fatal(verdict.run)
         self._reply(replies_from_record(verdict.ended))
         if verdict.ended:
-            # Retries that workers of earlier releases left in the outbox: the scheduler makes them timers.
-            unsent = [message for message in verdict.unsent if not message.delay]
-            self._outputs.publish(OutputBatch(verdict.ended, unsent))
+            self._publish_each(verdict.ended, verdict.unsent)
         if later := verdict.elsewhere:
             copies = self._duplicates.delayed_copies(later)
             self._retry(partial(self._postpone, OutputBatch(later, []), copies))
@@ -343,7 +376,7 @@ class Committer:
         """Replace deliveries by timers."""
         self._control.store.timers.add(copies)
         self._timers.expect(copy.delay for copy in copies)
-        self._acknowledge(batch)
+        self._acknowledge([batch])
 
     def _arrive(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
         joins = self._control.store.traffic.joins
@@ -360,9 +393,9 @@ class Committer:
         reach("worker.joined")
         if stored:
             self._held.end(stored)
-            self._acknowledge(OutputBatch(stored, []))
+            self._acknowledge([OutputBatch(stored, [])])
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
-            self._outputs.publish(OutputBatch([], continuations))
+            self._outputs.publish([OutputBatch([], continuations)])
         self._run_unless_fatal([item for item in ready if not _is_doubted(item)])
         self._look_up([item for item in ready if _is_doubted(item)])
 
@@ -377,8 +410,8 @@ class Committer:
         items = [item for item, _ in holds if id(item) not in ended]
         self._mark_sent(_outbox_entries(items))
         self._duplicates.release(item.message.id for item in items)
-        requests = self._without_timers([sent for request in held for sent in request.outgoing])
-        self._outputs.publish(OutputBatch(items, requests))
+        requests = {own.held.message.id: self._without_timers(own.outgoing) for own in held}
+        self._publish_each(items, requests)
         if decided:
             self.commit(decided)
 
@@ -433,19 +466,23 @@ class Committer:
     def _add_events(self, events: list[Event]) -> None:
         self._control.store.events.add(events)
 
-    def _acknowledge(self, batch: OutputBatch) -> None:
-        if batch.outgoing:
+    def _acknowledge(self, batches: list[OutputBatch]) -> None:
+        items = [item for batch in batches for item in batch.items]
+        sent = [message for batch in batches if not batch.is_leased for message in batch.outgoing]
+        leased = [batch for batch in batches if batch.is_leased]
+        if sent or leased:
             reach("worker.published")
-        self._ack(batch.items, later=batch.acks_later)
+        self._ack(items, later=all(batch.acks_later for batch in batches))
         reach("worker.acked")
-        if batch.is_leased:
-            self._queue.add(self._end_late, [batch])
-        elif batch.outgoing:
-            self._queue.add_sent(batch.outgoing)
-        if batch.on_confirmed:
-            batch.on_confirmed()
-        else:
-            self._callbacks.release(batch.items)
+        if leased:
+            self._queue.add(self._end_late, leased)
+        if sent:
+            self._queue.add_sent(sent)
+        for batch in batches:
+            if batch.on_confirmed:
+                batch.on_confirmed()
+        if items:
+            self._callbacks.release(items)
 
     def _ack(self, items: list[ActiveCall], *, later: bool = False) -> None:
         if tags := [tag for item in items for tag in item.take_tags()]:

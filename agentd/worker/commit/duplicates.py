@@ -32,8 +32,8 @@ class Verdict:
     run: list[ActiveCall] = field(default_factory=list)
     ended: list[ActiveCall] = field(default_factory=list)
     """Their outcome is recorded."""
-    unsent: list[Outgoing] = field(default_factory=list)
-    """Committed outputs of ended calls that may not have been published."""
+    unsent: dict[CallId, list[Outgoing]] = field(default_factory=dict)
+    """The committed outputs of each ended call that may not have been published."""
     elsewhere: list[ActiveCall] = field(default_factory=list)
     """Their calls are leased to another worker."""
 
@@ -78,7 +78,9 @@ class Duplicates:
                 continue
             verdict.ended.append(item)
             if item.redelivered:  # else there is another delivery, whose worker sends them
-                verdict.unsent += map(Outgoing.as_repeat, known.outgoing)
+                # Earlier releases left retries in the outbox; the scheduler makes them timers.
+                unsent = [sent.as_repeat() for sent in known.outgoing if not sent.delay]
+                verdict.unsent[item.message.id] = unsent
         return left
 
     def lease(self, ids: Iterable[CallId]) -> set[CallId]:

@@ -1,24 +1,26 @@
 """Publishes committed outputs; those that the broker refuses wait here, by queue.
 
 A full queue is retried after a few hundredths of a second, so that its consumers do not run out of
-work. Calls stay unacknowledged while their outputs wait, so the worker receives no others: back-
-pressure.
+work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
+back-pressure.
 """
 
 from __future__ import annotations
 
 import threading
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 
 from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.errors import PublishFailed
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing, rank_of
+from flowctl.model.cluster.fleet import QueueWait
 from flowctl.services.control import Control
 from flowctl.system.backoff import Backoff
 
@@ -33,7 +35,7 @@ _ROUTED_BY = 4
 
 
 class OutputBatch(Struct, eq=False):
-    """Calls whose outputs are published together, and acknowledged when all are confirmed."""
+    """The outputs of one call, which is acknowledged when all are confirmed; or calls without any."""
 
     items: list[ActiveCall]
     outgoing: list[Outgoing]
@@ -44,22 +46,36 @@ class OutputBatch(Struct, eq=False):
     """Number of unconfirmed outputs."""
     since: float = 0.0
     is_leased: bool = False
-    streams: Sequence[ActiveCall] = ()
-    """The running calls whose values these are."""
+    stream: ActiveCall | None = None
+    """The running call whose values these are."""
     on_confirmed: Callable[[], None] | None = None
     followers: list[OutputBatch] = []
-    """The batches with the outcomes of `streams`, which are not done before this one."""
+    """The batch with the outcome of `stream`, which is not done before this one."""
+
+    @property
+    def socket(self) -> str:
+        """The socket that sends the outputs; empty if no call waits for them."""
+        sender = self.items[0] if self.items else self.stream
+        return sender.route.socket.name if sender else ""
 
 
 _Waiting = tuple[OutputBatch, Outgoing]
+_Part = tuple[str, int]
+"""A queue and the rank of a priority: `max_length` applies to each separately."""
 
 
 @dataclass(slots=True)
 class _QueueBacklog:
-    """Messages that wait for one queue, in order."""
+    """Messages that wait for one part of a queue, in order."""
 
-    queue: str
+    part: _Part
+    moved_at: datetime
+    """When it began, or the queue last accepted a message."""
     waiting: deque[_Waiting] = field(default_factory=deque)
+    sockets: Counter[str] = field(default_factory=Counter)
+    """The number of unconfirmed messages of each sender."""
+    is_full: bool = False
+    """Whether the messages wait for room, and not for the broker."""
     offer: int = 1
     """Number of messages in the next attempt."""
     refusals: int = 0
@@ -79,44 +95,56 @@ class Outputs:
     def __init__(
         self,
         control: Control,
-        done: Callable[[OutputBatch], None],
+        done: Callable[[list[OutputBatch]], None],
         on_error: Callable[[str], None],
-        full: Callable[[str], None],
+        on_waits: Callable[[list[QueueWait]], None],
     ) -> None:
+        """`on_waits` gets `waits` when their queues or sockets change; it must not block."""
         self._broker, self._clock = control.broker, control.clock
         self._done = done
         self._on_error = on_error
-        self._full = full
+        self._on_waits = on_waits
         self._lock = threading.Lock()
         self._open: set[OutputBatch] = set()
         self._open_streams: set[OutputBatch] = set()
-        self._lines: dict[str, _QueueBacklog] = {}
+        self._lines: dict[_Part, _QueueBacklog] = {}
+        self._has_error = False
+        self._reported: list[tuple[str, tuple[str, ...]]] = []
 
-    def publish(self, batch: OutputBatch) -> None:
-        """Publish the outputs of a batch, from any thread; it is done when all are confirmed."""
-        if not (batch.outgoing or self._open_streams):
-            self._done(batch)
+    def publish(self, batches: list[OutputBatch]) -> None:
+        """Publish the outputs of batches, from any thread; each is done when its own are confirmed.
+
+        Batches that need no further attempt are done together, and so share an acknowledgement.
+        """
+        outputs = [(batch, message) for batch in batches for message in batch.outgoing]
+        if not (outputs or self._open_streams):
+            self._done(batches)
             return
-        batch.left, batch.since = len(batch.outgoing) + 1, self._clock.monotonic()
+        now = self._clock.monotonic()
         with self._lock:
-            self._follow_streams(batch)
-            self._open.add(batch)
-            now = [message for message in batch.outgoing if message.queue not in self._lines]
-            self._wait(
-                batch, [message for message in batch.outgoing if message.queue in self._lines]
-            )
-        if now:
-            future = self._broker.publish_soon(now)
-            future.add_done_callback(partial(self._handle_publish_result, batch, now))
-        self._confirm(batch, 1)
+            for batch in batches:
+                batch.left = len(batch.outgoing) + 1  # the first attempt counts, too
+                batch.since = now
+                if batch.stream:
+                    self._open_streams.add(batch)
+                elif self._open_streams:
+                    self._follow_streams(batch)
+            self._open.update(batches)
+            if self._lines:
+                self._wait([output for output in outputs if _part(output) in self._lines])
+                outputs = [output for output in outputs if _part(output) not in self._lines]
+                self._report_waits()
+        if outputs:
+            future = self._broker.publish_soon([message for _, message in outputs])
+            future.add_done_callback(partial(self._on_first_attempt, batches, outputs))
+        else:
+            self._confirm(batches)
 
     def _follow_streams(self, batch: OutputBatch) -> None:
-        """Keep calls unacknowledged, and leased, while their values are unconfirmed; call it under the lock."""
-        if batch.streams:
-            self._open_streams.add(batch)
-        elif ended := {id(item) for item in batch.items if item.stream}:
+        """Keep a call unacknowledged, and leased, while its values are unconfirmed; call it under the lock."""
+        if ended := {id(item) for item in batch.items if item.stream}:
             for earlier in self._open_streams:
-                if not ended.isdisjoint(map(id, earlier.streams)):
+                if id(earlier.stream) in ended:
                     earlier.followers.append(batch)
                     batch.left += 1
 
@@ -124,32 +152,61 @@ class Outputs:
         """Return the unleased batches whose outputs have been waiting for a while."""
         before = self._clock.monotonic() - LATE
         with self._lock:
-            return [b for b in self._open if b.since < before and not (b.is_leased or b.streams)]
+            return [b for b in self._open if b.since < before and not (b.is_leased or b.stream)]
 
-    def _handle_publish_result(
-        self, batch: OutputBatch, messages: Sequence[Outgoing], future: Future[None]
+    def waits(self) -> list[QueueWait]:
+        """Return the full queues that outputs wait for."""
+        with self._lock:
+            return self._list_waits()
+
+    def _list_waits(self) -> list[QueueWait]:
+        return [
+            QueueWait(
+                queue=queue,
+                sockets=tuple(sorted(filter(None, +backlog.sockets))),
+                since=backlog.moved_at,
+            )
+            for (queue, _), backlog in self._lines.items()
+            if backlog.is_full
+        ]
+
+    def _report_waits(self) -> None:
+        """Call it under the lock, so that the reports keep their order."""
+        waits = self._list_waits()
+        names = [(wait.queue, wait.sockets) for wait in waits]
+        if names != self._reported:
+            self._reported = names
+            self._on_waits(waits)
+
+    def _on_first_attempt(
+        self, batches: list[OutputBatch], outputs: list[_Waiting], future: Future[None]
     ) -> None:
         error = future.exception()
         if error is None:
-            self._confirm(batch, len(messages))
+            self._confirm(batches + [batch for batch, _ in outputs])
             return
-        found = _PublishResult([(batch, message) for message in messages], error)
-        if found.is_full:
-            self._full(found.back[0][1].queue)
-        elif found.back:
+        result = _PublishResult(outputs, error)
+        is_outage = bool(result.back) and not result.is_full
+        if is_outage:
             self._on_error(str(error))
         with self._lock:
-            self._wait(batch, [output for _, output in found.back])
-        self._complete(found)
+            self._has_error |= is_outage
+            self._wait(result.back)
+            for part in set(map(_part, result.back)):
+                self._lines[part].is_full = result.is_full
+            self._report_waits()
+        self._confirm(batches + _settle(result))
 
-    def _wait(self, batch: OutputBatch, messages: Iterable[Outgoing]) -> None:
+    def _wait(self, outputs: Iterable[_Waiting]) -> None:
         """Append messages to the backlogs of their queues; call it under the lock."""
-        for message in messages:
-            backlog = self._lines.get(message.queue)
+        for output in outputs:
+            part = _part(output)
+            backlog = self._lines.get(part)
             if backlog is None:
-                backlog = self._lines[message.queue] = _QueueBacklog(message.queue)
+                backlog = self._lines[part] = _QueueBacklog(part, self._clock.now())
                 _later(backlog.pause, partial(self._publish_next, backlog))
-            backlog.waiting.append((batch, message))
+            backlog.waiting.append(output)
+            backlog.sockets[output[0].socket] += 1
 
     def _publish_next(self, backlog: _QueueBacklog) -> None:
         """Publish the first messages of a backlog."""
@@ -163,49 +220,68 @@ class Outputs:
     def _on_published(
         self, backlog: _QueueBacklog, some: list[_Waiting], future: Future[None]
     ) -> None:
-        found = _PublishResult(some, future.exception())
+        result = _PublishResult(some, future.exception())
         with self._lock:
-            backlog.waiting.extendleft(reversed(found.back))
-            backlog.missing = backlog.missing + 1 if found.is_missing else 0
-            # Its plug was deleted; the scheduler parks the messages
-            if backlog.missing == _ROUTED_BY:
-                found.lost += backlog.waiting
-                backlog.waiting.clear()
-            backlog.offer = (
-                max(1, len(found.taken)) if found.back else min(MAX_RETRY_BATCH, 2 * backlog.offer)
-            )
-            backlog.refusals = 0 if found.taken else backlog.refusals + 1
-            if not backlog.waiting:
-                del self._lines[backlog.queue]
-            is_over, is_well = not backlog.waiting, not self._lines
-        if is_well:
-            self._full("")
+            self._advance(backlog, result)
+            is_over = not backlog.waiting
+            if is_over:
+                del self._lines[backlog.part]
+            has_recovered = self._has_error and all(line.is_full for line in self._lines.values())
+            self._has_error &= not has_recovered
+            self._report_waits()
+        if has_recovered:
             self._on_error("")
         # First, so that batches are done in the order in which they came.
-        self._complete(found)
+        self._confirm(_settle(result))
         if not is_over:
-            _later(backlog.pause if found.back else 0.0, partial(self._publish_next, backlog))
+            _later(backlog.pause if result.back else 0.0, partial(self._publish_next, backlog))
 
-    def _complete(self, found: _PublishResult) -> None:
-        lost = {output.message.id for _, output in found.lost}
-        for batch in {batch for batch, _ in found.lost}:
-            batch.outgoing = [
-                message for message in batch.outgoing if message.message.id not in lost
-            ]
-        for batch, _ in (*found.taken, *found.lost):
-            self._confirm(batch, 1)
+    def _advance(self, backlog: _QueueBacklog, result: _PublishResult) -> None:
+        """Update a backlog after an attempt; call it under the lock."""
+        backlog.waiting.extendleft(reversed(result.back))
+        backlog.missing = backlog.missing + 1 if result.is_missing else 0
+        # Its plug was deleted; the scheduler parks the messages
+        if backlog.missing == _ROUTED_BY:
+            result.lost += backlog.waiting
+            backlog.waiting.clear()
+        backlog.sockets.subtract(batch.socket for batch, _ in (*result.taken, *result.lost))
+        backlog.refusals = 0 if result.taken else backlog.refusals + 1
+        if result.taken:
+            backlog.moved_at = self._clock.now()
+        if result.back:
+            backlog.is_full = result.is_full
+            backlog.offer = max(1, len(result.taken))
+        else:
+            backlog.offer = min(MAX_RETRY_BATCH, 2 * backlog.offer)
 
-    def _confirm(self, batch: OutputBatch, count: int) -> None:
+    def _confirm(self, batches: list[OutputBatch]) -> None:
+        """Count one confirmation for each time that a batch is listed."""
+        done = []
+        pending = batches.copy()
         with self._lock:
-            batch.left -= count
-            is_done = not batch.left and batch in self._open
-            if is_done:
-                self._open.remove(batch)
-                self._open_streams.discard(batch)
-        if is_done:
-            self._done(batch)
-            for follower in batch.followers:
-                self._confirm(follower, 1)
+            for batch in pending:  # grows during the iteration
+                batch.left -= 1
+                if not batch.left:
+                    done.append(batch)
+                    pending += batch.followers
+            self._open.difference_update(done)
+            if self._open_streams:
+                self._open_streams.difference_update(done)
+        if done:
+            self._done(done)
+
+
+def _part(output: _Waiting) -> _Part:
+    outgoing = output[1]
+    return outgoing.queue, rank_of(outgoing.message.priority)
+
+
+def _settle(result: _PublishResult) -> list[OutputBatch]:
+    """Leave lost messages in the outbox; return the batch of each message that no longer waits."""
+    lost = {output.message.id for _, output in result.lost}
+    for batch in {batch for batch, _ in result.lost}:
+        batch.outgoing = [sent for sent in batch.outgoing if sent.message.id not in lost]
+    return [batch for batch, _ in (*result.taken, *result.lost)]
 
 
 class _PublishResult:

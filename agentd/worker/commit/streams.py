@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from queue import Empty, SimpleQueue
 from typing import NamedTuple
 
@@ -23,6 +23,7 @@ from flowctl.model.calls.commits import Yielded
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import DIVERGED, Failure, Message, Outgoing
 from flowctl.model.calls.tickets import at_stream_end
+from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
@@ -35,7 +36,7 @@ MAX_WAITING = 2000
 """Ready messages and held calls of a queue from which the streams into it wait."""
 _PAUSES = Backoff(0.02, 0.25, factor=1.5)
 """Seconds between looks at queues that streams wait for."""
-_REPORTED_AFTER = 1.0
+_REPORTED_AFTER = timedelta(seconds=1)
 
 
 class Credit(NamedTuple):
@@ -44,20 +45,32 @@ class Credit(NamedTuple):
     stream: Stream
     portions: int
     queues: Sequence[str]
+    socket: str
+
+
+class StreamOutputs(NamedTuple):
+    """What follows a commit of values for one call."""
+
+    call: ActiveCall
+    outgoing: list[Outgoing]
+    credit: Credit | None
 
 
 class CommittedValues(NamedTuple):
     """What follows a commit of values."""
 
-    calls: list[ActiveCall]
-    outgoing: list[Outgoing]
-    credits: list[Credit]
+    streams: list[StreamOutputs]
+
+    @property
+    def outgoing(self) -> list[Outgoing]:
+        """The messages of all streams."""
+        return [message for stream in self.streams for message in stream.outgoing]
 
     def notices(self) -> list[tuple[Message, Answer]]:
         """Return the replies by which waiting senders learn that the record has further values."""
         return [
             (sent, Answer(id=sent.id, socket=call.route.socket.name, status=CallStatus.RUNNING))
-            for call in self.calls
+            for call, _, _ in self.streams
             for sent in (call.message, *call.joined)
             if sent.reply_to
         ]
@@ -111,23 +124,24 @@ def commit_values(
     left = {call_id: own.count for call_id, own in passed.items()}
     # A worker that died may not have published them, and the scheduler leaves running calls alone.
     orphaned = [call.message.id for call in new if call.may_be_duplicate and left[call.message.id]]
-    repeats = streams.unsent(orphaned) if orphaned else []
+    unsent = {call_id: streams.unsent([call_id]) for call_id in orphaned}
     steps = [
         part.step(part.stream.progress or Progress(passed[part.call.message.id])) for part in taken
     ]
     if steps or sent:
         batch = [step.yielded for step in steps if step.yielded.values]
         streams.commit(batch, sent, lambda: _begin(control, new, left))
-    done = CommittedValues([], [message.as_repeat() for message in repeats], [])
+    done = CommittedValues([])
     for (call, stream, values, plugs), step in zip(taken, steps, strict=True):
         call.is_recorded = True
         stream.advance(values, step.progress, step.sent)
-        done.calls.append(call)
-        done.outgoing.extend(step.yielded.outgoing)
+        repeats = [message.as_repeat() for message in unsent.get(call.message.id, ())]
         portions = sum(value.ends_portion for value in values)
+        credit = None
         if portions or stream.has_diverged:
             queues = plugs.paced_queues() if step.yielded.values else ()
-            done.credits.append(Credit(stream, portions, queues))
+            credit = Credit(stream, portions, queues, call.route.socket.name)
+        done.streams.append(StreamOutputs(call, [*repeats, *step.yielded.outgoing], credit))
     return done
 
 
@@ -226,40 +240,54 @@ class QueueWatch:
     """Passes credits on when their queues are short, in a thread that starts with the first one."""
 
     def __init__(
-        self, control: Control, grant: Callable[[Stream, int], None], report: Callable[[str], None]
+        self,
+        control: Control,
+        grant: Callable[[Stream, int], None],
+        report: Callable[[list[QueueWait]], None],
     ) -> None:
         self._control, self._grant, self._report = control, grant, report
-        self._added: SimpleQueue[Sequence[Credit]] = SimpleQueue()
+        self._added: SimpleQueue[Credit] = SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="streams", daemon=True)
         self._starting = threading.Lock()
+        self._long_since: dict[str, datetime] = {}
+        self._reported: list[QueueWait] = []
         self.is_off = False
         """Set when the worker ends: the consumers may have ended, too."""
 
-    def add(self, earned: Sequence[Credit]) -> None:
-        """Pass on credits now or later; from any thread."""
-        if earned:
-            self._added.put(earned)
-            if self._starting.acquire(blocking=False):
-                self._thread.start()
+    def add(self, credit: Credit) -> None:
+        """Pass on a credit now or later; from any thread."""
+        self._added.put(credit)
+        if self._starting.acquire(blocking=False):
+            self._thread.start()
 
     def _run(self) -> None:
         held: list[Credit] = []
-        now, reported, looks, since = self._control.clock.monotonic, "", 0, 0.0
+        looks = 0
         while True:
             with suppress(Empty):
-                held += self._added.get(timeout=_PAUSES.delay(looks + 1) if held else None)
+                held.append(self._added.get(timeout=_PAUSES.delay(looks + 1) if held else None))
             while not self._added.empty():
-                held += self._added.get()
+                held.append(self._added.get())
             held = [credit for credit in held if not credit.stream.has_ended]
             long = self._long_queues({queue for credit in held for queue in credit.queues})
             for credit in held:
                 if long.isdisjoint(credit.queues):
                     self._grant(credit.stream, credit.portions)
             held = [credit for credit in held if not long.isdisjoint(credit.queues)]
-            looks, since = (looks + 1, since or now()) if held else (0, 0.0)
-            queue = min(long) if held and now() - since > _REPORTED_AFTER else ""
-            if queue != reported:
-                self._report(reported := queue)
+            looks = looks + 1 if held else 0
+            self._report_waits(long, held)
+
+    def _report_waits(self, long: set[str], held: Sequence[Credit]) -> None:
+        now = self._control.clock.now()
+        self._long_since = {queue: self._long_since.get(queue, now) for queue in sorted(long)}
+        waits = []
+        for queue, since in self._long_since.items():
+            if now - since > _REPORTED_AFTER:
+                sockets = {credit.socket for credit in held if queue in credit.queues}
+                waits.append(QueueWait(queue=queue, sockets=tuple(sorted(sockets)), since=since))
+        if waits != self._reported:
+            self._reported = waits
+            self._report(waits)
 
     def _long_queues(self, queues: set[str]) -> set[str]:
         with suppress(FlowError):  # an outage stops the confirms, and so the stream

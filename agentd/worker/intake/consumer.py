@@ -3,14 +3,15 @@
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
 long calls, a worker would receive them one at a time. The calls that wait for the rate of their
 socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of the prefetch.
-Calls that wait for room in a queue with `max_length` would fill it, too, and keep the worker from emptying that queue.
+Calls that wait for room in a full queue would fill it, too, so their socket then moves to a separate lane.
 Each lane has further ones for high and low priorities, with the same prefetch.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from math import inf
 
@@ -22,7 +23,7 @@ from flowctl.model.calls.messages import NORMAL, rank_of
 from flowctl.model.networks.naming import whole_queue
 
 CALLS, GATHERS = "calls", "gathers"
-"""Lanes; the others have the name of their socket."""
+"""The shared lanes; the others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
 _LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
@@ -63,6 +64,8 @@ class Consumer:
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
         self._windows: Mapping[str, int] = {}
+        self._left_behind = Counter[str]()
+        """By lane, the deliveries that do not count for its prefetch."""
         self._clock = clock
         self._lock = threading.Lock()
         self._delayed: list[Tag] = []
@@ -89,7 +92,7 @@ class Consumer:
                 parts = {queue for queue in queues if queue != whole_queue(queue)}
                 subscription = self._broker.consume(
                     queues - parts,
-                    prefetch=_window_of(lane, self._windows),
+                    prefetch=self._prefetch_of(lane),
                     on_delivery=partial(self._receive_in, number) if number else self._receive,
                     on_state=None if number else self._on_state,
                     name=self._name,
@@ -102,15 +105,25 @@ class Consumer:
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
         self._receive([structs.replace(item, tag=_in_lane(item.tag, number)) for item in batch])
 
-    def window(self, windows: Mapping[str, int]) -> None:
-        """Set the prefetch of lanes."""
-        before, self._windows = self._windows, windows
-        for number, lane in enumerate(self._queues):
-            size = _window_of(lane, windows)
-            if size != _window_of(lane, before) and (
-                subscription := self._subscriptions.get(number)
-            ):
+    def window(self, windows: Mapping[str, int], moved: Iterable[tuple[str, Tag]] = ()) -> None:
+        """Set the prefetch of lanes.
+
+        `moved` are deliveries with their queues. They do not count for a lane that their queue has left.
+        """
+        lanes = list(self._queues)
+        before = [self._prefetch_of(lane) for lane in lanes]
+        self._windows = windows
+        self._left_behind.clear()
+        for (queue, number), count in Counter((q, _lane_number(tag)) for q, tag in moved).items():
+            if queue not in map(whole_queue, self._queues[lanes[number]]):
+                self._left_behind[lanes[number]] += count
+        for number, subscription in self._subscriptions.items():
+            if (size := self._prefetch_of(lanes[number])) != before[number]:
                 subscription.window(size)
+
+    def _prefetch_of(self, lane: str) -> int:
+        size = self._windows.get(lane, self._windows.get(lane.partition(":")[0], 0))
+        return size + self._left_behind[lane] if size else 0
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
@@ -165,8 +178,8 @@ class Consumer:
             subscription.close()
 
 
-def _window_of(lane: str, windows: Mapping[str, int]) -> int:
-    return windows.get(lane, windows.get(lane.partition(":")[0], 0))
+def _lane_number(tag: Tag) -> int:
+    return -tag[1] % _LANES if tag[1] < 0 else 0
 
 
 def _in_lane(tag: Tag, number: int) -> Tag:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from operator import attrgetter
@@ -28,6 +28,8 @@ from flowctl.model.networks.naming import priority_queue
 
 log = logging.getLogger(__name__)
 _MICROSECOND = timedelta(microseconds=1)
+_LANE_CHANGE = 0.5
+"""Seconds between two lanes of a queue, in which RabbitMQ takes back what was on its way to the first."""
 
 Key = tuple[CallId, int]
 key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
@@ -69,6 +71,8 @@ class Triage:
         """The sockets with a separate lane."""
         self.unloaded: set[str] = set()
         """New functions, whose queues wait: without its parameters, a join would run with one argument."""
+        self.blocked: dict[str, float] = {}
+        """The sockets that have waited for a full queue, and from when they have a separate lane."""
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment.
@@ -92,12 +96,24 @@ class Triage:
 
     def lanes(self) -> dict[str, str]:
         """Return the subscription of the `Consumer` for each queue."""
-        ordered = sorted(self.routes.items(), key=lambda item: item[1].rank)
-        return {
-            queue: ranked_lane(lane_of(route), route.rank)
-            for queue, route in ordered
-            if route.socket.spec.task not in self.unloaded
-        }
+        has_others = len({route.socket.name for route in self.routes.values()}) > 1
+        now = self._clock.monotonic()
+        lanes = {}
+        for queue, route in sorted(self.routes.items(), key=lambda item: item[1].rank):
+            lane, socket = lane_of(route), route.socket.name
+            if socket in self.blocked and lane != socket and has_others:
+                if now < self.blocked[socket]:
+                    continue
+                lane = f"{lane}:{socket}"
+            if route.socket.spec.task not in self.unloaded:
+                lanes[queue] = ranked_lane(lane, route.rank)
+        return lanes
+
+    def block(self, sockets: Iterable[str]) -> float:
+        """Take sockets out of the shared lanes; return when `lanes` has separate ones for them."""
+        begins = self._clock.monotonic() + _LANE_CHANGE
+        self.blocked |= dict.fromkeys(sockets, begins)
+        return begins
 
     def sort(
         self,
@@ -147,6 +163,8 @@ class Triage:
         """Return the call for a step that was not published; None unless it is new, due and for this worker."""
         route = self.routes.get(step.queue)
         if route is None or step.delay or route.socket.spec.rate or key_of(step.message) in flight:
+            return None
+        if route.socket.name in self.blocked:  # it would keep a delivery of another socket waiting
             return None
         if step.message.priority and rank_of(step.message.priority) != route.rank:
             return None
@@ -207,10 +225,6 @@ def _sockets_with_lanes(assignment: Assignment) -> frozenset[str]:
     if len(sockets) > 1:
         names |= {own.name for own in sockets if own.spec.queue.max_length}
         names |= {plug.spec.target for plug in assignment.inbound if plug.spec.queue.max_length}
-        paused = {target.name for target in assignment.targets if target.paused}
-        # Their calls wait for room until the pause ends.
-        blocked = (plug.spec for plug in assignment.outbound if plug.spec.target in paused)
-        names |= {plug.source for plug in blocked if plug.queue.max_length}
     return frozenset(names)
 
 

@@ -66,8 +66,8 @@ def test_outputs_are_resent_only_for_redelivered_messages(store: Store) -> None:
     """The sender's repeat of a message has nothing to do with whether its outputs were sent."""
     store.traffic.recorder.commit([finished_commit("c1", outgoing("d1"))])
     judge = worker(store, "w1").judge
-    assert judge([keyed_call()]).unsent == []
-    (output,) = judge([keyed_call(redelivered=True)]).unsent
+    assert judge([keyed_call()]).unsent == {}
+    ((output,),) = judge([keyed_call(redelivered=True)]).unsent.values()
     assert (output.message.id, output.message.again) == ("d1", True)
 
 

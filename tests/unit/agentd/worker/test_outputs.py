@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from agentd.worker.commit.outputs import OutputBatch, Outputs
 from flowctl.clock import SystemClock
@@ -77,7 +78,12 @@ def done() -> SimpleQueue[OutputBatch]:
 
 def outputs(broker: Broker, done: SimpleQueue[OutputBatch]) -> Outputs:
     control: Any = SimpleNamespace(broker=broker, clock=SystemClock())
-    return Outputs(control, done=done.put, on_error=lambda _: None, full=lambda _: None)
+
+    def put(batches: list[OutputBatch]) -> None:
+        for own in batches:
+            done.put(own)
+
+    return Outputs(control, done=put, on_error=lambda _: None, on_waits=lambda _: None)
 
 
 def batch(*ids: str, queue: str = "q", body: bytes = b"1") -> OutputBatch:
@@ -90,9 +96,9 @@ def test_a_full_queue_gets_the_rest_in_order_as_soon_as_it_has_room(
     broker = Broker(q=2, other=9)
     sender = outputs(broker, done)
     first, second = batch("a", "b", "c", "d"), batch("e", "f")
-    sender.publish(first)
-    sender.publish(second)
-    sender.publish(beside := batch("x", queue="other"))
+    sender.publish([first])
+    sender.publish([second])
+    sender.publish([beside := batch("x", queue="other")])
     assert done.get(timeout=TIMEOUT) is beside, "other queues do not wait"
     assert sorted(broker.next(3)) == ["a", "b", "x"]
     broker.try_again()
@@ -111,7 +117,7 @@ def test_after_a_lost_connection_all_is_published_again_as_repeats(
     broker = Broker(q=9)
     broker.is_away = True
     sender = outputs(broker, done)
-    sender.publish(made := batch("a", "b"))
+    sender.publish([made := batch("a", "b")])
     broker.try_again()
     broker.is_away = False
     found = [broker.taken.get(timeout=TIMEOUT) for _ in range(2)]
@@ -125,7 +131,7 @@ def test_message_that_no_queue_accepts_stays_in_the_outbox(done: SimpleQueue[Out
     sender = outputs(broker, done)
     made = batch("a", "b")
     made.outgoing += batch("c", "d", queue="gone").outgoing + batch("e", body=b"large").outgoing
-    sender.publish(made)
+    sender.publish([made])
     assert done.get(timeout=TIMEOUT) is made
     assert [outgoing.message.id for outgoing in made.outgoing] == ["a", "b"]
 
@@ -133,7 +139,7 @@ def test_message_that_no_queue_accepts_stays_in_the_outbox(done: SimpleQueue[Out
 def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBatch]) -> None:
     broker = Broker(q=0)
     sender = outputs(broker, done)
-    sender.publish(made := batch("a"))
+    sender.publish([made := batch("a")])
     assert sender.late() == []
     made.since -= 60
     assert sender.late() == [made]
@@ -141,3 +147,55 @@ def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBa
     assert sender.late() == []
     broker.make_room("q", 1)
     assert done.get(timeout=TIMEOUT) is made
+
+
+def call_of(socket: str) -> Any:
+    return SimpleNamespace(route=SimpleNamespace(socket=SimpleNamespace(name=socket)), stream=None)
+
+
+@pytest.mark.quick
+def test_a_call_waits_only_for_its_own_outputs(done: SimpleQueue[OutputBatch]) -> None:
+    broker = Broker(q=0, other=9)
+    sender = outputs(broker, done)
+    blocked, sending, silent = batch("a"), batch("b", queue="other"), batch()
+    blocked.items = [call_of("tasks.receive")]
+    sender.publish([blocked, sending, silent])
+    assert {done.get(timeout=TIMEOUT) for _ in range(2)} == {sending, silent}
+    assert done.empty()
+    assert [(wait.queue, wait.sockets) for wait in sender.waits()] == [("q", ("tasks.receive",))]
+    broker.make_room("q", 1)
+    assert done.get(timeout=TIMEOUT) is blocked
+    assert sender.waits() == []
+
+
+def test_the_end_of_a_stream_waits_only_for_its_own_values(done: SimpleQueue[OutputBatch]) -> None:
+    broker = Broker(q=0, other=9)
+    sender = outputs(broker, done)
+    values, ends = [batch("a"), batch("b", queue="other")], [batch(), batch()]
+    for own, end in zip(values, ends, strict=True):
+        own.stream = call_of("tasks.read")
+        own.stream.stream = object()
+        end.items = [own.stream]
+    sender.publish(values)
+    sender.publish(ends)
+    assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [values[1], ends[1]]
+    assert done.empty()
+    broker.make_room("q", 1)
+    assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [values[0], ends[0]]
+
+
+def test_a_full_part_of_a_queue_holds_back_no_other_priority(
+    done: SimpleQueue[OutputBatch],
+) -> None:
+    class FullForNormal(Broker):
+        def _take(self, outgoing: Outgoing) -> tuple[str, str] | None:
+            return None if outgoing.message.priority else super()._take(outgoing)
+
+    broker = FullForNormal(q=0)
+    sender = outputs(broker, done)
+    sender.publish([normal := batch("a")])
+    urgent = OutputBatch([], [Outgoing(queue="q", message=replace(message("b"), priority="high"))])
+    sender.publish([urgent])
+    assert done.get(timeout=TIMEOUT) is urgent
+    broker.make_room("q", 1)
+    assert done.get(timeout=TIMEOUT) is normal
