@@ -91,11 +91,6 @@ class Worker:
         self._window = 0
         """The window of the executors from which the prefetch was last derived."""
         self._has_timeouts, self._partitions = False, PartitionIntake()
-        self._waiting_senders: set[str] = set()
-        """The sockets whose calls wait for a full queue now."""
-        self._stream_waits: Sequence[QueueWait] = ()
-        self._lanes_due = inf
-        """When sockets that have left the shared lanes are consumed again."""
         callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken,
             self._on_yielded, self._on_requested,
@@ -258,15 +253,12 @@ class Worker:
     def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
         """Give the senders separate lanes, so that their unacknowledged calls stop no other socket."""
         self._reporter.wait_for(waits[0].queue if waits else "")
-        self._waiting_senders = {socket for wait in waits for socket in wait.sockets}
-        if new := self._waiting_senders - self._triage.blocked.keys():
-            self._lanes_due = self._triage.block(new)
+        if self._triage.set_waiting({socket for wait in waits for socket in wait.sockets}):
             self._consume()
             self._tick()
 
     def _on_long_queues(self, waits: Sequence[QueueWait]) -> None:
         self._reporter.hold_streams(waits[0].queue if waits else "")
-        self._stream_waits = waits
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start the executors of an assignment; those that run are replaced only if their setup changed."""
@@ -400,9 +392,8 @@ class Worker:
 
     def _on_counted(self, filled: Sequence[str]) -> None:
         # Lower priorities do not wait for calls that cannot end.
-        routes = self._triage.routes.items()
-        stopped = {queue for queue, route in routes if route.socket.name in self._waiting_senders}
-        self._admission.backlogs.report(set(filled) - stopped, self._clock.monotonic())
+        moving = set(filled) - self._triage.stopped_queues()
+        self._admission.backlogs.report(moving, self._clock.monotonic())
 
     def _carry_out(self, decisions: Decisions) -> None:
         self._pass_to_committer(decisions)
@@ -504,10 +495,10 @@ class Worker:
         now = self._clock.monotonic()
         self._next_tick = now + (idle_tick(self._setup) if self._stable.pool.is_idle else TICK)
         self._timeout_at = inf
-        if now < self._lanes_due:
-            self._next_tick = min(self._next_tick, self._lanes_due)
+        if now < self._triage.lanes_due:
+            self._next_tick = min(self._next_tick, self._triage.lanes_due)
         elif self._partitions.is_connected:  # a new lane needs the broker
-            self._lanes_due = inf
+            self._triage.lanes_due = inf
             self._consume()
         if self.shutdown.has_begun and not self._stable.has_batches:
             self._sides.stop()
@@ -616,7 +607,7 @@ class Worker:
 
     def _long_waits(self) -> tuple[QueueWait, ...]:
         before = self._clock.now() - timedelta(seconds=LONG_CALL)
-        waits = (*self._committer.full_queues(), *self._stream_waits)
+        waits = (*self._committer.full_queues(), *self._committer.queue_watch.waits)
         return tuple(wait for wait in waits if wait.since < before)
 
     def _set_error(self, source: str, why: str) -> None:

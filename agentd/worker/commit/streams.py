@@ -250,7 +250,8 @@ class QueueWatch:
         self._thread = threading.Thread(target=self._run, name="streams", daemon=True)
         self._starting = threading.Lock()
         self._long_since: dict[str, datetime] = {}
-        self._reported: list[QueueWait] = []
+        self.waits: list[QueueWait] = []
+        """The long queues that streams wait for."""
         self.is_off = False
         """Set when the worker ends: the consumers may have ended, too."""
 
@@ -285,8 +286,8 @@ class QueueWatch:
             if now - since > _REPORTED_AFTER:
                 sockets = {credit.socket for credit in held if queue in credit.queues}
                 waits.append(QueueWait(queue=queue, sockets=tuple(sorted(sockets)), since=since))
-        if waits != self._reported:
-            self._reported = waits
+        if waits != self.waits:
+            self.waits = waits
             self._report(waits)
 
     def _long_queues(self, queues: set[str]) -> set[str]:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
+from math import inf
 from operator import attrgetter
 
 from msgspec import Struct
@@ -73,6 +74,9 @@ class Triage:
         """New functions, whose queues wait: without its parameters, a join would run with one argument."""
         self.blocked: dict[str, float] = {}
         """The sockets that have waited for a full queue, and from when they have a separate lane."""
+        self.lanes_due = inf
+        """When `lanes` changes for the last of them."""
+        self._waiting: set[str] = set()
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment.
@@ -109,11 +113,17 @@ class Triage:
                 lanes[queue] = ranked_lane(lane, route.rank)
         return lanes
 
-    def block(self, sockets: Iterable[str]) -> float:
-        """Take sockets out of the shared lanes; return when `lanes` has separate ones for them."""
-        begins = self._clock.monotonic() + _LANE_CHANGE
-        self.blocked |= dict.fromkeys(sockets, begins)
-        return begins
+    def set_waiting(self, sockets: set[str]) -> bool:
+        """Set the sockets that wait for a full queue now; return whether `lanes` has changed."""
+        self._waiting = sockets
+        if new := sockets - self.blocked.keys():
+            self.lanes_due = self._clock.monotonic() + _LANE_CHANGE
+            self.blocked |= dict.fromkeys(new, self.lanes_due)
+        return bool(new)
+
+    def stopped_queues(self) -> set[str]:
+        """Return the queues of the sockets that wait for a full queue now."""
+        return {queue for queue, route in self.routes.items() if route.socket.name in self._waiting}
 
     def sort(
         self,
