@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from flowctl.errors import InvalidInput
+from flowctl.errors import Denied, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.networks.flow import Plug, Processor, Socket
@@ -17,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import affected, network_edits, networks, plugs, recipes, sockets
 from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_changes
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import first_of, plural
 
 
 @dataclass(frozen=True)
@@ -29,6 +30,8 @@ class Deletion:
     carry_out: Callable[[], Iterator[str]]
     """Delete; each step yields a sentence when it is done."""
     plan: recipes.Plan | None = None
+    warnings: Sequence[str] = ()
+    """What `undo` does not bring back."""
 
 
 def prepare(
@@ -58,7 +61,17 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
         if limited := accounts.accounts_limited_to(control, name):
             yield f"valid again after `undo`, but not for a new network of this name: {', '.join(limited)}"
 
-    return Deletion(f"network {name} with everything in it", carry_out)
+    warnings = list(_lasting_losses(control, name, purge=purge))
+    return Deletion(f"network {name} with everything in it", carry_out, warnings=warnings)
+
+
+def _lasting_losses(control: Control, network: str, *, purge: bool) -> Iterator[str]:
+    """Yield what the deletion of a network removes beyond `undo`."""
+    with suppress(Denied):
+        if secrets := [secret.name for secret in control.store.secrets.list_secrets(network)]:
+            yield f"`undo` does not restore the secrets of {network}: {first_of(secrets)}"
+    if purge and control.store.traffic.calls.count(CallFilter(network=network)):
+        yield f"`undo` does not restore the calls of {network}; {call_changes.KEYS_END}"
 
 
 def _part(
@@ -128,7 +141,9 @@ def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
         call_changes.delete(control, call_filter)
         yield f"call {found.id} deleted"
 
-    return Deletion(f"call {found.id} of {found.socket}", carry_out)
+    return Deletion(
+        f"call {found.id} of {found.socket}", carry_out, warnings=[call_changes.KEYS_END]
+    )
 
 
 _PREPARE: dict[str, Callable[..., Deletion]] = {

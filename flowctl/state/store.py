@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from flowctl.state.accounts.accounts import Accounts
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
+    from flowctl.state.backends.durability import Durability
     from flowctl.state.backup.dumps import Dumps
     from flowctl.state.calls.approvals import Approvals
     from flowctl.state.calls.call_owners import CallOwners
@@ -206,6 +207,8 @@ class Store:
     """Messages that wait for a delay or a retry."""
     queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")
     """The priorities and expiries that senders have used in each queue."""
+    durability: Durability = _repository("backends.durability", "Durability")
+    """What a commit waits for."""
     events: Events = _repository("records.events", "Events")
     """Recorded events."""
     tags: Tags = _repository("records.tags", "Tags")

@@ -58,6 +58,9 @@ def backup(
         gzip.GzipFile("", "wb", _LEVEL, stream, mtime=0) as packed,
     ):
         rows = backups.write(control, packed.write, report)
+        left_files = backups.describe_left_files(control)
+    if left_files:
+        print_message(session.flags, f"warning: {left_files}")
     counts = {
         "networks": rows["network"],
         "calls": rows["call"],
@@ -133,7 +136,10 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
         if replace and (present := backups.content(control)):
             session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
         loaded = backups.restore(control, stream, name, replace=replace, report=report)
-        missing = missing_credentials.warnings(control)
+        warnings = [
+            *missing_credentials.warnings(control),
+            backups.describe_repeated_work(control, loaded),
+        ]
     counts = {
         "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
         "messages": backups.message_count(loaded.rows),
@@ -143,7 +149,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
     if loaded.incomplete:
         left = plural(loaded.incomplete, "call")
         print_message(session.flags, f"{left} began while the backup was made, and are not in it")
-    for warning in missing:
+    for warning in filter(None, warnings):
         print_message(session.flags, f"warning: {warning}")
     print_message(
         session.flags, "next: start the scheduler and the agents; the scheduler sends the messages"

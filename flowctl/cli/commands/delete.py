@@ -78,10 +78,7 @@ def delete(
 
         def one(word: str) -> None:
             deletion = deletions.prepare(control, *by_name[word], purge=purge, force=force)
-            if deletion.plan and not yes:
-                found = recipes.with_affected(control, deletion.plan)
-                write_stderr(plan_text(found.changes, found.waiting, found.affected))
-            session.confirm(f"Delete {deletion.subject}?", yes=yes)
+            _confirm(control, session, deletion, yes=yes)
             for sentence in deletion.carry_out():
                 print_message(session.flags, sentence)
             if is_for_programs(session.flags):
@@ -90,8 +87,21 @@ def delete(
         for_each(list(by_name), one)
 
 
+def _confirm(
+    control: Control, session: Session, deletion: deletions.Deletion, *, yes: bool
+) -> None:
+    if deletion.plan and not yes:
+        found = recipes.with_affected(control, deletion.plan)
+        write_stderr(plan_text(found.changes, found.waiting, found.affected))
+    for warning in deletion.warnings:
+        print_message(session.flags, f"warning: {warning}")
+    session.confirm(f"Delete {deletion.subject}?", yes=yes)
+
+
 def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes: bool) -> None:
     selection = replace(which, network=control.settings.network, all_records=True)
     _, total = calls.page(control, selection)
+    if total:
+        print_message(session.flags, f"warning: {call_changes.KEYS_END}")
     session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
     show_deleted(session.flags, "call", call_changes.delete(control, selection))

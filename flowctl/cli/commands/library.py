@@ -88,6 +88,8 @@ def add(
         made = library.add(control, name, processors, description)
         sentence = f"library entry {made.address} saved"
         show_done(session.flags, "library", made.name, sentence, {"number": made.version})
+        if exposed := library.describe_exposed(made):
+            print_message(session.flags, f"warning: {exposed}")
 
 
 @app.command(name="delete", epilog="flowctl library delete rows")

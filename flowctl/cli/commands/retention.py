@@ -19,7 +19,7 @@ from flowctl.render.cluster.retention import collection_table
 from flowctl.services.control import Control
 from flowctl.services.maintenance import unused_images
 from flowctl.services.object_names import scope
-from flowctl.services.records import retention
+from flowctl.services.records import call_changes, retention
 from flowctl.text.formatting import duration, first_of, plural, size
 
 app = command_app()
@@ -109,6 +109,8 @@ def _confirm(
     """Ask whether to delete these records; images can be pulled again."""
     if ages:
         total = sum(part.count for part in retention.survey(control, ages, network))
+        if total and any(retention.ends_keys_early(control, age.kind, age.seconds) for age in ages):
+            print_message(session.flags, f"warning: {call_changes.KEYS_END}")
         session.confirm(f"Permanently delete {plural(total, 'record')}?", yes=yes)
 
 
@@ -154,9 +156,12 @@ def _age(words: str) -> tuple[str, float]:
 
 
 def _keep(session: Session, control: Control, kind: str, age: float) -> None:
+    ends_keys = retention.ends_keys_early(control, kind, age or AGES[kind])
     retention.keep(control, kind, age)
     how = f"for {duration(age)}" if age else "for the default time"
     print_message(session.flags, f"{kind}: kept {how}")
+    if ends_keys:
+        print_message(session.flags, f"warning: {call_changes.KEYS_END}")
 
 
 def _ages_to_collect(

@@ -11,7 +11,7 @@ from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
@@ -149,6 +149,8 @@ def backfill(
         done = backfills.request(control, socket, start, end)
         document = {"due": [due.isoformat() for due in done.due], "covered": done.covered}
         show_done(session.flags, "schedule", done.socket.name, done.sentence, document)
+        if done.warning:
+            print_message(session.flags, f"warning: {done.warning}")
         if done.due:
             report_unserved(session, control, [done.socket.queue])
 

@@ -26,7 +26,8 @@ def movable_on(layout: Layout, agent: Agent) -> list[Deployment]:
         if not deployment.pinned
         and deployment.network not in bound
         and layout.fleet.strategies.get(deployment.network, "balanced").lower() == "balanced"
-        and not _belongs_to_host(layout.processor(deployment).spec)
+        and not layout.processor(deployment).spec.host
+        and not has_state_on_host(layout.processor(deployment).spec)
         and not _may_have_written(layout, deployment, agent)
     ]
 
@@ -37,9 +38,10 @@ def _may_have_written(layout: Layout, deployment: Deployment, agent: Agent) -> b
     return layout.processor(deployment).spec.source.has_checkout and not is_unchanged
 
 
-def _belongs_to_host(spec: ProcessorSpec) -> bool:
+def has_state_on_host(spec: ProcessorSpec) -> bool:
+    """Return whether the recipe of a processor shows that it uses files or memory of its host."""
     source = spec.source
     is_in_place = source.kind in (SourceKind.PATH, SourceKind.COMMAND) and bool(source.path)
     has_only_instance = ":" in source.module and is_serial(spec)
     has_file = not _FILE_VARIABLES.isdisjoint(spec.env)
-    return bool(spec.host) or is_in_place or has_only_instance or has_file
+    return is_in_place or has_only_instance or has_file

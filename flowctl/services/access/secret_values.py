@@ -245,7 +245,6 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
     """
     variables, warnings = _variables(spec), []
     stored = {item.name: item for item in control.store.secrets.list_secrets(spec.name)}
-    provided = []
     for name, variable in sorted(variables.items()):
         value = environ.get(variable)
         if name in stored and stored[name].fingerprint != _OF_VARIABLE:
@@ -253,15 +252,24 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
                 warnings.append(
                     f'secret "{name}" keeps the value that was set for it, not {variable}'
                 )
-        elif value:
-            provided.append(variable)
-            if name in stored:
-                _set_from_variable(control, f"{spec.name}/{name}", variable, value)
+        elif name in stored and value:
+            _set_from_variable(control, f"{spec.name}/{name}", variable, value)
         elif name in stored:
             warnings.append(f'{variable} is not set, so secret "{name}" keeps its earlier value')
+    return warnings
+
+
+def shared_variable_warnings(control: Control, spec: NetworkSpec) -> list[str]:
+    """Return a warning for each variable that has provided the values of several secrets."""
+    variables = _variables(spec)
+    provided = [
+        variables[secret.name]
+        for secret in control.store.secrets.list_secrets(spec.name)
+        if secret.name in variables and secret.fingerprint == _OF_VARIABLE
+    ]
     shared = sorted({variable for variable in provided if provided.count(variable) > 1})
     remedy = "give them their own values with `flowctl secret set`"
-    return [*warnings, *(f"several secrets get the value of {name}; {remedy}" for name in shared)]
+    return [f"several secrets get the value of {name}; {remedy}" for name in shared]
 
 
 def _variables(spec: NetworkSpec) -> dict[str, str]:

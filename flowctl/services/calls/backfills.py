@@ -21,6 +21,7 @@ from flowctl.recipe.syntax.times import moment
 from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
+from flowctl.services.records import retention
 from flowctl.text.formatting import plural
 
 MAX_TIMES = 10_000
@@ -36,6 +37,19 @@ class Backfill(Struct, frozen=True):
     """The due times that will run, in the time zone of the schedule."""
     covered: int
     """The number of due times in the range that have run or will run anyway."""
+    forgotten: int = 0
+    """How many of the first due times are so old that it is unknown whether they have run."""
+
+    @property
+    def warning(self) -> str:
+        """What may run twice; empty if nothing."""
+        if not self.forgotten:
+            return ""
+        return (
+            f"{plural(self.forgotten, 'due time')} up to {self.due[self.forgotten - 1].isoformat()}"
+            " may run a second time, because runs that old are not remembered;"
+            f" to stop the backfill: flowctl schedule pause {self.socket.network}/{self.socket.name}"
+        )
 
     @property
     def sentence(self) -> str:
@@ -76,7 +90,9 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     def work() -> tuple[Backfill, Entry | None]:
         missing = _without_runs(control, socket, schedule, selected)
         local = [due.astimezone(zone_of(schedule)) for due in missing]
-        done = Backfill(socket, local, len(times) - len(missing))
+        done = Backfill(
+            socket, local, len(times) - len(missing), _count_forgotten(control, socket, missing)
+        )
         if not missing:
             return done, None
         store.scheduling.backfill(socket.queue, missing)
@@ -135,3 +151,12 @@ def _without_runs(
         return position < len(covered) and covered[position] <= due + margin
 
     return [due for due in times if not has_run(due)]
+
+
+def _count_forgotten(control: Control, socket: Socket, times: Sequence[datetime]) -> int:
+    """Return how many of these ascending due times retention may have deleted a run of."""
+    remembered = control.store.scheduling.remembered_since(socket.queue)
+    if remembered is None:
+        return 0
+    kept = timedelta(seconds=retention.kept_seconds(control, "samples"))
+    return bisect_left(times, min(remembered, control.clock.now() - kept))

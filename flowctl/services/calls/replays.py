@@ -71,6 +71,8 @@ class Repeat(Struct, frozen=True, kw_only=True):
     run_id: RunId
     ends_before: tuple[str, ...] = ()
     """For a replay, the sockets of the gathers and joins around the call, which do not run again."""
+    is_step: bool = False
+    """For a replay, whether the call is a step of a composition or canvas, and now runs alone."""
     has_hidden_link: bool = False
     """Whether its input, from the record, lacks the secret part of the link of an approval."""
 
@@ -81,6 +83,11 @@ class Repeat(Struct, frozen=True, kw_only=True):
             f"{socket} does not run again: replay the call that its values descend from"
             for socket in self.ends_before
         ]
+        if self.is_step:
+            notes.append(
+                f"{self.old.socket} runs alone, without the later steps of its composition; "
+                f"to repeat all steps: flowctl replay {self.old.run_id}"
+            )
         if self.old.status not in TERMINAL:
             remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
             notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")
@@ -241,7 +248,8 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     _send(control, socket, as_late(message, around))
     note(control, "replayed", [(old, AS_NEW_CALL + call_id)])
     ends = tuple(collector.socket for collector in around)
-    return structs.replace(repeat_of(old, message), ends_before=ends)
+    is_step = bool(reported_failures.steps_among(control, [old]))
+    return structs.replace(repeat_of(old, message), ends_before=ends, is_step=is_step)
 
 
 def retry(

@@ -179,17 +179,23 @@ def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, li
     return {id_: [step for step in some if step.id not in omitted] for id_, some in found.items()}
 
 
-def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
-    """Return the failed steps for which no canvas waits: a retry would skip the later steps, and follow plugs."""
-    traffic = control.store.traffic
+def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
+    """Return those of these calls that are steps of a composition or canvas."""
     started = [call for call in calls if call.parent and not call.plug and "." in call.socket]
     if not started:
         return []
-    parents = traffic.calls.find(sorted({call.parent for call in started}))
+    parents = control.store.traffic.calls.find(sorted({call.parent for call in started}))
     patterns = {parent.id for parent in parents if "." not in parent.socket}
     branches = {place_id(one.id, (index,)) for one in parents for index in range(one.outputs)}
-    steps = [call.id for call in started if call.parent in patterns or call.id in branches]
-    awaited = {breakage.cause for breakage in traffic.retries.breakages(causes=steps)}
+    return [call.id for call in started if call.parent in patterns or call.id in branches]
+
+
+def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
+    """Return the failed steps for which no canvas waits: a retry would skip the later steps, and follow plugs."""
+    if not (steps := steps_among(control, calls)):
+        return []
+    breakages = control.store.traffic.retries.breakages(causes=steps)
+    awaited = {breakage.cause for breakage in breakages}
     omitted = _in_omitted_parts(control, [step for step in steps if step in awaited])
     return [step for step in steps if step not in awaited or step in omitted]
 

@@ -11,7 +11,7 @@ from flowctl.planning import findings
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.planning.moving.evacuation import STAYS, is_evacuated
 from flowctl.planning.moving.layout import Layout, owner_of
-from flowctl.planning.moving.movable import networks_with_files
+from flowctl.planning.moving.movable import has_state_on_host, networks_with_files
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.waiting import GRACE, ConditionState
@@ -23,11 +23,22 @@ _MOST_EVENTS = 10_000
 
 
 def describe_left_files(control: Control, agent: Agent) -> str:
-    """Return a warning if tasks that are to leave an agent have files on its host; else an empty text."""
-    present = {item.network for item in control.store.fleet.deployments(agent=agent.name)}
-    if networks := sorted(present & networks_with_files(agent)):
-        return f"tasks of {first_of(networks)} keep files on {agent.name}; other hosts do not see these"
-    return ""
+    """Return a warning if tasks that are to leave an agent have files or state on its host; else an empty text."""
+    deployments = control.store.fleet.deployments(agent=agent.name)
+    leaving = {(item.network, item.processor) for item in deployments if not item.pinned}
+    networks = {network for network, _ in leaving} & networks_with_files(agent)
+    processors = [
+        f"{item.network}/{item.name}"
+        for item in control.store.flows.processors()
+        if (item.network, item.name) in leaving and item.network not in networks
+        if has_state_on_host(item.spec) and not item.spec.host
+    ]
+    if not (names := [*sorted(networks), *processors]):
+        return ""
+    return (
+        f"tasks of {first_of(names)} keep files or state on {agent.name}, and continue without"
+        " them on other hosts; copy the files, or stop these processors"
+    )
 
 
 def check_empty(control: Control, name: str) -> ConditionState:

@@ -27,6 +27,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
+from flowctl.text.formatting import first_of
 
 _FOLDER = Path(recipe_package.__file__).parent / "library"
 _SELECTION = re.compile(r"\b(plugs|routes)\[")
@@ -146,6 +147,22 @@ def save(
         f"{added.address} saved",
     )
     return added
+
+
+def describe_exposed(entry: LibraryEntry) -> str:
+    """Return a warning if an entry contains values of variables; else an empty text."""
+    variables = {
+        name
+        for processor in entry.recipe.processors
+        for name, value in processor.env.items()
+        if isinstance(value, str) and value
+    }
+    if not variables:
+        return ""
+    return (
+        f"everyone on the cluster can read the values of {first_of(sorted(variables))};"
+        f" if one is confidential, make it a secret, and run: flowctl library delete {entry.name}"
+    )
 
 
 def add_command(name: str, network: str, chosen: Sequence[str]) -> str:

@@ -248,10 +248,11 @@ class _Watcher:
         if is_first:
             self._renew_secrets(recipe.spec)
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
-        for warning in plans[0].warnings:
+        warnings = [*plans[0].warnings, *self._secret_warnings(recipe.spec)]
+        for warning in warnings:
             if warning not in self._warnings:
                 self._report(Status(f"warning: {warning}"))
-        self._warnings = plans[0].warnings
+        self._warnings = warnings
         for note in plans[0].recipe.notes if is_first else ():
             self._report(Status(f"harmless: {note}"))
         since = health.before(control)
@@ -264,6 +265,13 @@ class _Watcher:
 
             for warning in secret_values.renew(self._control, spec, os.environ):
                 self._report(Status(f"warning: {warning}"))
+
+    def _secret_warnings(self, spec: NetworkSpec) -> list[str]:
+        if not any(processor.secrets() for processor in spec.processors):
+            return []
+        from flowctl.services.access import secret_values
+
+        return secret_values.shared_variable_warnings(self._control, spec)
 
     def _reload(self, changed: list[str]) -> None:
         applied = recipes.find_applied(self._control, self._recipe.spec.name)

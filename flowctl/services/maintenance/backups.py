@@ -31,6 +31,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, current_user
 from flowctl.services.maintenance.received_messages import WorkerSurvey
 from flowctl.services.queues import backlog, orphaned_queues, queues
@@ -42,7 +43,7 @@ from flowctl.state.backup.dumps import Loaded
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
 from flowctl.text import texts
-from flowctl.text.formatting import plural, size
+from flowctl.text.formatting import first_of, plural, size
 
 QUIET_PERIOD = 3.0
 """Seconds after which a call that a worker has received is recorded as running, or back in its queue."""
@@ -96,6 +97,20 @@ def write(control: Control, put: Callable[[bytes], object], report: Progress) ->
         check()
         read_value = partial(chunks_for_dump, control)
         return control.store.dumps.back_up(put_counted, messages, __version__, read_value)
+
+
+def describe_left_files(control: Control) -> str:
+    """Return a warning if tasks keep files in FLOWCTL_FILES, which no backup contains; else an empty text."""
+    present = {network.name for network in control.store.flows.networks()}
+    places = [
+        f"{network} on {agent.name}"
+        for agent in fleet.agents(control)
+        for network in agent.resources.networks_with_files
+        if network in present
+    ]
+    if not places:
+        return ""
+    return f"the backup lacks the files in FLOWCTL_FILES of {first_of(places)}; copy them yourself"
 
 
 @contextmanager
@@ -214,6 +229,22 @@ def restore(
         collection.delete_contents(values)
     _declare(control)
     return loaded
+
+
+def describe_repeated_work(control: Control, loaded: Loaded) -> str:
+    """Return a warning if daemons would start work that the original cluster has, too; else an empty text."""
+    schedules = [socket.spec.schedule for socket in control.store.flows.sockets()]
+    counts = {
+        "message": message_count(loaded.rows),
+        "schedule": sum(not schedule.paused for schedule in schedules if schedule),
+    }
+    work = " and ".join(plural(count, noun) for noun, count in counts.items() if count)
+    if not work:
+        return ""
+    return (
+        f"daemons here will run {work}, also if the original cluster has run or still runs them;"
+        " start none in a rehearsal, and keep those of the original stopped"
+    )
 
 
 def _count_lines(read: Iterator[str], report: Progress) -> Iterator[str]:

@@ -173,6 +173,26 @@ def _connections(control: Control) -> Iterator[Finding]:
         yield connections.at_database(control)
 
 
+def _durability(control: Control) -> Iterator[Finding]:
+    """Yield the setting of Postgres with which acknowledged calls can lose their results."""
+    settings = control.store.durability.settings()
+    if settings is None:
+        return
+    waits_for_standby = (
+        settings.synchronous_standby_names and settings.synchronous_commit != "local"
+    )
+    if settings.synchronous_commit == "off":
+        cause = "synchronous_commit is off: a crash of Postgres"
+        remedy = "set synchronous_commit = on"
+    elif settings.standbys and not waits_for_standby:
+        cause = "Postgres replicates asynchronously: a failover"
+        remedy = "if a standby may be promoted, set synchronous_standby_names and synchronous_commit = on"
+    else:
+        return
+    text = f"{cause} loses the last results, and their calls do not run again"
+    yield Finding("durability", Severity.NOTICE, text, remedy)
+
+
 def _broker(control: Control) -> Iterator[Finding]:
     try:
         yield _release("broker", control.broker.check())
@@ -322,6 +342,7 @@ _CHECKS = (
     _Check("disk", _disk),
     _Check("database", _database),
     _Check("connections", _connections, _DATABASE),
+    _Check("durability", _durability, _DATABASE),
     _Check("broker", _broker),
     _Check("certificates", _certificates),
     _Check("rights", _rights, _SERVERS),

@@ -20,6 +20,7 @@ from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.schedule import Catchup
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
@@ -36,6 +37,8 @@ _LONG_TRANSACTION = 60.0
 _SKEW = 5.0
 """Maximum seconds that a heartbeat may be in the future."""
 _RECENT_REFUSAL = timedelta(minutes=10)
+_RECENT_SKIP = timedelta(hours=1)
+_MOST_SKIPS = 1000
 _MOST_FAILURES = 1000
 """Maximum failures of one minute that are read."""
 
@@ -199,6 +202,31 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
     )  # fmt: skip
 
 
+def _schedules(seen: Observation) -> Iterator[Finding]:
+    """Yield the times of a calendar that the default of `catchup` has recently left out."""
+    store = seen.control.store
+    since = seen.control.clock.now() - _RECENT_SKIP
+    events = store.events.list(
+        "schedule",
+        network=seen.network,
+        action="missed",
+        since=since,
+        newest=True,
+        limit=_MOST_SKIPS,
+    )
+    skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
+    for socket in store.flows.sockets(seen.network) if skips else ():
+        if not (socket.spec.schedule and socket.spec.schedule.cron):
+            continue
+        for event in skips:
+            if (event.network, event.object) == (socket.network, socket.name):
+                yield Finding(
+                    "schedules", Severity.NOTICE, f"schedule {socket.name} has {event.note}",
+                    f"flowctl schedule backfill {socket.network}/{socket.name} --from TIME",
+                    kind="socket", name=socket.name, network=socket.network, processor=socket.processor,
+                )  # fmt: skip
+
+
 def _calls(seen: Observation) -> Iterator[Finding]:
     return (finding for finding, _ in recent_failures(seen.control, seen.network))
 
@@ -303,6 +331,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _calls,
     _joins,
     _webhooks,
+    _schedules,
     _library,
     _copies,
     _clocks,

@@ -14,6 +14,9 @@ from flowctl.text.formatting import plural
 
 MOST_NAMED = 20
 """Calls that an entry of the history names."""
+KEYS_END = (
+    "the key of a call is deleted with its record, so a send that repeats the key then runs again"
+)
 
 
 def delete(control: Control, call_filter: CallFilter) -> int:

@@ -44,6 +44,16 @@ def ages(control: Control) -> list[Age]:
     return [stored.get(kind, Age(kind=kind, seconds=seconds)) for kind, seconds in AGES.items()]
 
 
+def kept_seconds(control: Control, kind: str) -> float:
+    """Return the retention time of one kind of record."""
+    return next(age.seconds for age in ages(control) if age.kind == kind)
+
+
+def ends_keys_early(control: Control, kind: str, seconds: float) -> bool:
+    """Return whether deleting records of this age ends keys before their present retention time."""
+    return kind == "calls" and seconds < kept_seconds(control, kind)
+
+
 def follow(control: Control, configured: Mapping[str, float]) -> list[Age]:
     """Store the options of the scheduler, and return the times in effect; those of users have priority."""
     held = {age.kind: age for age in control.store.retention.ages()}

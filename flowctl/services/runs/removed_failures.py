@@ -5,8 +5,9 @@ from __future__ import annotations
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 
-from flowctl.errors import Refused
+from flowctl.errors import Denied, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
@@ -14,6 +15,8 @@ from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import dead_queue
+from flowctl.model.networks.waits import JoinMode
+from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -55,9 +58,9 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     _end_letters(control, letters)
     kept = _end_reports(control, reports) & {call.id for call in calls}
     kept |= _cancel_connected(control, calls)
-    left = reported_failures.failed_steps(control, composing)
-    given_up = [call for call in composing if not left.get(call.id)]
-    _release_keys(control, [*given_up, *(call for call in calls if call.id in kept)])
+    given_up = _without_failed_steps(control, composing)
+    staying = [call for call in calls if call.id in kept]
+    _release_keys(control, [*given_up, *_joined_values(control, calls), *staying])
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
@@ -136,6 +139,30 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
     ids = {call.id for call, _ in reports}
     control.store.traffic.retries.give_up(sorted(ids))
     return ids
+
+
+def _without_failed_steps(control: Control, composing: Sequence[Call]) -> list[Call]:
+    left = reported_failures.failed_steps(control, composing)
+    return [call for call in composing if not left.get(call.id)]
+
+
+def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return the records of the values that only these failures have used, so that their work is not done."""
+    traffic = control.store.traffic
+    firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
+    ids: list[CallId] = []
+    with suppress(Denied):  # an account with hidden payloads
+        ids = traffic.joins.find_values([call.id for call in firsts])
+    if not ids:
+        return []
+    values = [call for call in traffic.calls.ended_calls(ids) if call.status is CallStatus.JOINED]
+    places = renamed_queues.present_sockets(control, values)
+    using_once = {
+        (socket.network, socket.name)
+        for socket in control.store.flows.sockets()
+        if socket.spec.join.mode is JoinMode.ZIP
+    }
+    return [call for call in values if places[call.id] in using_once]
 
 
 def _release_keys(control: Control, calls: Sequence[Call]) -> None:

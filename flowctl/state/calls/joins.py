@@ -105,6 +105,12 @@ class Joins(Repository):
         return [sent.as_repeat() for id_, some in found for sent in some if sent.message.id != id_]
 
     @reading
+    def find_values(self, calls: Sequence[str]) -> list[CallId]:
+        """Return the IDs of the values with which these calls have completed a join."""
+        answered = find_answered(self.database, calls).values()
+        return [slot.message.id for slots in answered for slot in slots or ()]
+
+    @reading
     def find_fired(self, calls: Sequence[str]) -> set[str]:
         """Return those of these calls that have completed a join or gather, and still have its values."""
         return {id_ for (id_,) in look_up(self.database, _FIRED, [(call,) for call in calls])}

@@ -143,6 +143,15 @@ class Scheduling(Repository):
         return [due for (due,) in self.database.rows(query.order_by(FireRow.due_at))]
 
     @reading
+    def remembered_since(self, socket: str) -> datetime | None:
+        """Return the oldest of the last `KEPT_RUNS` due times that ran; None if fewer have run."""
+        ran = FireRow.select(FireRow.due_at).where(FireRow.socket == socket, FireRow.call_id != "")
+        rows = self.database.rows(
+            ran.order_by(FireRow.due_at.desc()).offset(KEPT_RUNS - 1).limit(1)
+        )
+        return rows[0][0] if rows else None
+
+    @reading
     def waiting_fires(self) -> list[Fire]:
         """Return the due times of all sockets that are still to be sent, oldest first."""
         return load(self.database, Fire, FireRow, _WAITS, order=(FireRow.due_at,))
@@ -248,11 +257,8 @@ class Scheduling(Repository):
         ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):
-            newest = ran.select(FireRow.due_at).where(FireRow.socket == socket)
-            last_kept = newest.order_by(FireRow.due_at.desc()).offset(KEPT_RUNS - 1).limit(1)
-            for (due,) in self.database.rows(last_kept):
-                older = FireRow.socket == socket, FireRow.due_at < due
-                gone += delete(self.database, FireRow, *is_old, *older)
+            older = FireRow.socket == socket, FireRow.due_at < self.remembered_since(socket)
+            gone += delete(self.database, FireRow, *is_old, *older)
         return gone
 
     @writing

@@ -103,6 +103,7 @@ def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) ->
     # A retried call keeps its `at`, and the events of its run must outlast its outputs.
     where += [CallRow.finished_at.is_null() | (CallRow.finished_at < before)]
     where += [~_has_needed_value(), ~_has_stored_message(), ~_begins_open_run()]
+    where.append(~_may_repeat_purged_key())
     where.append(CallRow.run_id.not_in(_runs_with_returning_steps()))
     if letters.possible:
         is_unneeded = (CallRow.status != CallStatus.FAILED) & (CallRow.parent != "")
@@ -156,6 +157,18 @@ def _is_in_trash(call: Any) -> Any:
     """Return the condition that a call was purged, and a trash of that time still exists."""
     has_trash = fn.EXISTS(TrashRow.select(SQL("1")).where(TrashRow.at <= call.finished_at))
     return call.error.startswith(f"{PURGED}:") & has_trash
+
+
+def _may_repeat_purged_key() -> Any:
+    """Return the condition that a call may have the key of a message in the trash of its socket.
+
+    Without its record, that message would run as well after an `undo`.
+    """
+    queue = CallRow.network.concat(".").concat(CallRow.socket)
+    purges = TrashRow.select(SQL("1")).where(TrashRow.origin == queue, TrashRow.at <= CallRow.at)
+    # The ID of a call with a key is a UUID of version 5; one in 64 random IDs looks the same.
+    is_derived = (fn.SUBSTR(CallRow.id, 13, 1) == "5") & fn.SUBSTR(CallRow.id, 17, 1).in_([*"89ab"])
+    return is_derived & (CallRow.plug == "") & fn.EXISTS(purges)
 
 
 def _runs_with_returning_steps() -> Any:

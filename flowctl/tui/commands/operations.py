@@ -13,9 +13,10 @@ from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.recipe.changes.change_text import summary
-from flowctl.render.basics.lines import Line
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import cancelled_call
-from flowctl.services import operations
+from flowctl.services import deletions, operations
 from flowctl.services.cluster import drains, fleet, health, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
@@ -129,6 +130,11 @@ def _deleted_message(_control: Control, target: Target, _result: None) -> str:
     return f"{target.kind} {target.address} deleted"
 
 
+def _deletion_warnings(control: Control, target: Target) -> list[Line]:
+    deletion = deletions.prepare(control, target.kind, target.address)
+    return [line((warning, Tone.WARN)) for warning in deletion.warnings]
+
+
 def _killed_message(_control: Control, target: Target, found: Worker) -> str:
     return f"worker {target.name}: agent {found.agent} was asked to kill process {found.pid}"
 
@@ -183,7 +189,7 @@ CHANGES = (
     _change("network.stop", "K", "stop all processors; queues keep their messages", _all_requested("stop")),
     _change("network.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
     _change("network.copy", "B", "copy with everything in it", _copied_message, argument="name of the copy"),
-    _change("network.delete", "D", "delete the network and everything in it", _deleted_message),
+    _change("network.delete", "D", "delete the network and everything in it", _deleted_message, preview=_deletion_warnings),
     _change("queue.purge", "X", "purge: move all waiting messages to the trash", _purged_message, warning=_waiting_warning),
     _change("queue.requeue", "Q", "retry: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
     _change("queue.move", "M", "move waiting messages to another queue", _moved_message, argument="to queue", warning=_waiting_warning),

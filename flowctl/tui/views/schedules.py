@@ -67,7 +67,8 @@ def _range(argument: str) -> tuple[str, str]:
 
 
 def _backfill(control: Control, target: Target, argument: str) -> str:
-    return backfills.request(control, target.address, *_range(argument)).sentence
+    done = backfills.request(control, target.address, *_range(argument))
+    return "; ".join(filter(None, (done.sentence, done.warning)))
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:

@@ -15,11 +15,12 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.waits import Delay
 from flowctl.services import deletions
-from flowctl.services.calls import canvases
+from flowctl.services.calls import canvases, replays
 from flowctl.services.calls.calls import CancelledKey
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
+from flowctl.services.runs import removed_failures
 from tests import stores
 from tests.simulation.histories import AdministeredBroker
 from tests.unit.client.local_recipes import failure_types, waiting, write
@@ -203,3 +204,51 @@ def test_a_name_is_not_reused_while_a_canvas_has_it(flow, tmp_path, is_purged):
     user.store.renaming.processor("n", "q", "p")
     flow.resume()
     flow.failures()
+
+
+def send_with_key(flow, socket, key, body=b"1", argument="", delay=0.0):
+    payload = Payload(body=body, argument=argument)
+    return flow._send(flow._socket(socket), payload, SendOptions(key=key, delay=delay))
+
+
+def test_retention_keeps_a_key_whose_purged_message_can_return(flow, tmp_path):
+    flow.load(write(tmp_path, CODE, {"charge": "same", "mail": "same"}, []))
+    user = flow._control.for_user("cli", "flowctl")
+    send_with_key(flow, "p.charge", "order-1", delay=60.0)
+    queues.purge(user, "n.p.charge")
+    flow.advance("1s")
+    send_with_key(flow, "p.charge", "order-1")
+    send_with_key(flow, "p.mail", "order-1")
+    flow.advance(WEEKS)
+    assert collect(flow) == ["p.charge"]
+    undo.undo(user)
+    flow.advance("1h")
+    assert flow.results("p.charge") == [1]
+    assert collect(flow) == []
+
+
+@pytest.mark.parametrize(("join", "results"), [("zip", [2]), ("latest", [])])
+def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
+    flow, tmp_path, join, results
+):
+    code = "def ratio(a, b): return b // a"
+    flow.load(write(tmp_path, code, {"bill": {"task": "ratio", "join": join}}, []))
+    send_with_key(flow, "p.bill", "a", b"0", "a")
+    send_with_key(flow, "p.bill", "b", b"4", "b")
+    removed_failures.remove(flow._control, replays.failures(flow._control, replays.Choice()))
+    send_with_key(flow, "p.bill", "a", b"2", "a")
+    send_with_key(flow, "p.bill", "b", b"4", "b")
+    flow.failures()
+    assert flow.results("p.bill") == results
+
+
+def test_the_replay_of_a_step_says_that_it_runs_alone(flow, tmp_path):
+    (tmp_path / "n.yaml").write_text(PIPELINE.replace("ok.ask]", "p.charge]"))
+    flow.load(tmp_path / "n.yaml")
+    run = flow.send("order.start", 1).id
+    direct = flow.send("p.charge", 1).id
+    recorded = flow._control.store.traffic.calls.run(run)
+    steps = [call.id for call in recorded if call.socket == "p.charge"]
+    notes = [replays.replay(flow._control, call).notes for call in (*steps, run, direct)]
+    note = f"p.charge runs alone, without the later steps of its composition; to repeat all steps: flowctl replay {run}"
+    assert notes == [[note], [note], [], []]

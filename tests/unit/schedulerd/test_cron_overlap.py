@@ -15,6 +15,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
 from flowctl.services.calls import backfills, schedules
+from flowctl.services.monitoring import checks
 from schedulerd.fleet.fleet_health import write_health
 from schedulerd.flow_cache import FlowCache
 from schedulerd.schedules.cron import LONGEST, Cron
@@ -290,3 +291,35 @@ def test_fire_has_the_present_as_its_due_time(plain):
     (message,) = plain.take()
     assert datetime.fromisoformat(message.due) == datetime(2026, 3, 10, 12, tzinfo=UTC)
     assert not message.scheduled
+
+
+def test_a_backfill_warns_of_due_times_whose_runs_are_forgotten(plain, monkeypatch):
+    monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS", 2)
+    plain.schedule(cron="@daily")
+    assert not plain.backfill("2026-03-01", "2026-03-04").warning
+    assert plain.after(1) == 4
+    plain.control.store.scheduling.expire(plain.clock.now() + timedelta(days=1))
+    again = plain.backfill("2026-03-01", "2026-03-05")
+    assert [due.day for due in again.due] == [1, 2, 5]
+    assert again.warning.startswith("2 due times up to 2026-03-02T00:00:00+00:00 may run a second")
+
+
+@pytest.mark.parametrize(
+    ("fields", "count"),
+    [
+        ({"cron": "@daily"}, 1),
+        ({"cron": "@daily", "catchup": Catchup.SKIP}, 0),
+        ({"every": 86400}, 0),
+    ],
+)
+def test_status_names_the_times_that_the_default_catchup_left_out(plain, fields, count):
+    def notices():
+        findings = checks.run(checks.observe(plain.control))
+        return [finding.text for finding in findings if finding.check == "schedules"]
+
+    plain.schedule(**fields)
+    plain.after(3 * 86400)
+    assert sum("has not run: 2 times from 2026-03-11" in text for text in notices()) == count
+    assert len(notices()) == count
+    plain.after(3601)
+    assert not notices()
