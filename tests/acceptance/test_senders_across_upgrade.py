@@ -129,13 +129,13 @@ def test_a_client_of_the_previous_release_starts_after_the_migration(
     net.cluster.flowctl("db", "migrate")
     replace_agent(net)
     net.command("restart", "last", "--wait")
-    program = (
-        "from flowctl import Flow\n"
-        "flow = Flow('senders')\n"
-        "print(flow.last.size.send('abc', key='k').result(60))\n"
-        "print(flow.last.size.send('ab', delay=0.1).result(60))\n"
-        "print(flow.canvas('last.names | last.size')({'a': 1}, timeout=60))\n"
-    )
+    program = """
+from flowctl import Flow
+with Flow("senders") as flow:
+    print(flow.last.size.send("abc", key="k").result(60))
+    print(flow.last.size.send("ab", delay=0.1).result(60))
+    print(flow.canvas("last.names | last.size")({"a": 1}, timeout=60))
+"""
     env = previous.env(net.cluster.env)
     output = subprocess.check_output([*previous.python, "-c", program], env=env, text=True)
     assert output.split() == ["3", "2", "1"]

@@ -39,7 +39,7 @@ def postgres_state(request: pytest.FixtureRequest, database: str) -> str:
 @pytest.fixture
 def cluster(tmp_path: Path, postgres_state: str) -> Iterator[Cluster]:
     """An empty cluster whose daemons have not started."""
-    made = Cluster(tmp_path, state=postgres_state, env={"FLOWCTL_NETWORK": NETWORK})
+    made = Cluster(tmp_path, state=postgres_state, slots=5, env={"FLOWCTL_NETWORK": NETWORK})
     yield made
     made.stop()
 
