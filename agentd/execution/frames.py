@@ -44,6 +44,8 @@ class Kind(IntEnum):
     EMIT = 16
     INTERRUPTED = 17
     """Where the call was when it received the signal of a timeout or a cancellation."""
+    COLLECTED = 18
+    """How many sends of a call wait for its outcome; only if SETUP has `counts_sends`."""
     INTERRUPT = 30
     """To an executor with many calls: a timeout or a cancellation of one of them."""
     BLOCKED = 31

@@ -89,6 +89,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         }
         | overrides(spec, assignment.sockets),
         "memory_in_use": assignment.processor.spec.memory,
+        "counts_sends": True,
         "output_cap": OUTPUT_CAP,
         "frame_cap": MAX_RESULT,
     }
