@@ -1,4 +1,4 @@
-"""Decides what is secret in the variables of an `env_file`, and therefore masked in logs. Pure."""
+"""Decides what is secret in a file of variables, and therefore masked in logs. Pure."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
             values[variable] = value
             continue
         values[variable] = secret_value(assignment, value.secret, key_file)
-        secrets.append(values[variable])
+        secrets += [values[variable], *secret_parts({variable: values[variable]})]
     return ExecutorVariables(values, tuple(secrets))
 
 

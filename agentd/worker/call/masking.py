@@ -1,4 +1,4 @@
-"""Replaces the values of secrets, and the links of approvals, in printed text and error messages.
+"""Replaces secrets, passwords in URLs and the links of approvals in printed text and error messages.
 
 Masked are the values as they are, as Python and JSON write them between quotes, and the single lines
 of values with several lines. Other forms, such as base64 or a part of a value, are not recognised.
@@ -18,6 +18,8 @@ from flowctl.text.terminal_text import final_text
 MASK = "***"
 MIN_LINE = 8
 """Shorter lines of a value are not masked: they would match other text everywhere."""
+_URL_PASSWORD = re.compile(r"""(://[^\s/:@"'<>]*:)(?!\d+[,;?#|)\]])[^\s/"'<>]+@""")
+"""A port, with an address of mail later in the same word, is no password."""
 
 
 class Mask:
@@ -49,6 +51,9 @@ class Mask:
 
     def hide_whole(self, text: str) -> str:
         """Return a text without the values that it contains completely."""
+        return _hide_url_passwords(self._hide_values(text))
+
+    def _hide_values(self, text: str) -> str:
         if not any(secret in text for secret in self._texts):
             return text  # much faster than the pattern
         return self._pattern.sub(MASK, text)
@@ -70,7 +75,7 @@ class Mask:
         """Return the masked beginning of a text, and the rest that may be the beginning of a value."""
         begin = self._begin_of_value(text, 0)
         if begin == len(text):
-            return self.hide_whole(text), ""
+            return self._hide_values(text), ""
         parts, end = [], 0
         for match in self._pattern.finditer(text):
             if match.start() >= begin:
@@ -117,7 +122,7 @@ class MaskedStream:
         if self._rest or self._link:
             shown, newline, self._line = shown.rpartition("\n")
             shown += newline
-        return shown
+        return _hide_url_passwords(shown)
 
     def finish(self, *, is_cut: bool = False) -> str:
         """Return the text that was held back, at the end of the stream; `is_cut` if more text is missing."""
@@ -125,10 +130,19 @@ class MaskedStream:
         shown = self._take(link)
         rest = MASK if is_cut and self._rest else self._mask.hide_whole(self._rest)
         line, self._line, self._rest = self._line, "", ""
-        return shown + line + rest
+        return shown + _hide_url_passwords(line + rest)
 
 
 NO_SECRETS = Mask()
+
+
+def _hide_url_passwords(text: str) -> str:
+    """Return a text without the passwords of the URLs that it contains completely.
+
+    >>> _hide_url_passwords("amqp://shop:p@ss@mq:5672/a, http://web:80,ann@example.org")
+    'amqp://shop:***@mq:5672/a, http://web:80,ann@example.org'
+    """
+    return _URL_PASSWORD.sub(rf"\1{MASK}@", text) if "://" in text else text
 
 
 def _forms(value: str) -> Iterable[str]:

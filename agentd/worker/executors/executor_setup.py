@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,7 @@ from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity, read_identity
 from agentd.execution.launch import PROGRAM, spawn
 from agentd.execution.os_user import OsUser, check_access, find_user, make_scratch, share
+from agentd.execution.own_secrets import secrets_in_files
 from agentd.execution.variables import executor_variables
 from agentd.host.gpu_assignments import assign
 from agentd.provisioning.allowed_sources import check_assignment
@@ -200,7 +202,8 @@ def start_process(
         gpus.release()
         raise
     process.number, process.since = number, now
-    process.gpus, process.mask = gpus, Mask(variables.secrets)
+    process.gpus = gpus
+    process.mask = mask_of(assignment, identity, variables.secrets)
     setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}
     setup["values"] = VALUES if options.image else str(_make_values(spec, identity, user))
     if identity.files:
@@ -209,6 +212,12 @@ def start_process(
         setup["cwd"] = setup["cwd"] or scratch
     process.send(Kind.SETUP, setup)
     return process
+
+
+def mask_of(assignment: Assignment, identity: Identity, secrets: Sequence[str]) -> Mask:
+    """Return the mask for these secrets of a processor, and for those in the files of its code."""
+    source = assignment.processor.spec.source
+    return Mask([*secrets, *secrets_in_files(_folder(assignment, identity), source)])
 
 
 def _lasting_folder(identity: Identity, user: OsUser | None) -> str:

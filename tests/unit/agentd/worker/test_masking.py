@@ -92,3 +92,13 @@ def test_a_link_is_masked_wherever_writes_divide_it(cuts: list[int]) -> None:
     stream = Mask([KEY]).stream()
     shown = "".join(stream.feed(text[begin:end]) for begin, end in pairwise(places))
     assert shown + stream.finish() == "see /approve/*** or ***… *** fca_0 of"
+
+
+@given(st.integers(0, 60))
+def test_the_password_of_any_url_is_masked(cut: int) -> None:
+    text = 'at redis://:p%40ss@cache/0 {"a":"http://web:80","b":"ann@shop"}\n'
+    assert recorded_output(Mask(), [text[:cut], text[cut:]]) == text.replace("p%40ss", "***")
+
+
+def test_a_secret_url_is_masked_whole() -> None:
+    assert Mask(["amqp://a:bcde@mq/x"]).hide("to amqp://a:bcde@mq/x") == "to ***"

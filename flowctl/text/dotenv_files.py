@@ -1,0 +1,25 @@
+"""Files of environment variables, such as `.env`, as applications use them."""
+
+from __future__ import annotations
+
+import io
+import re
+
+_NAME = re.compile(r"\.env(?:[._-].+)?|.+\.env")
+
+
+def is_dotenv(name: str) -> bool:
+    """Return whether a file has a name that is usual for variables."""
+    return bool(_NAME.fullmatch(name))
+
+
+def written_values(text: str) -> list[tuple[str, str]]:
+    """Return the names and values of the valid lines; references stay as they are.
+
+    >>> written_values("[settings]\\nexport A='1 2' # one\\nB = ${A}\\n'")
+    [('A', '1 2'), ('B', '${A}')]
+    """
+    from dotenv.parser import parse_stream  # takes time
+
+    entries = parse_stream(io.StringIO(text, newline=None))
+    return [(entry.key, entry.value) for entry in entries if entry.key and entry.value]

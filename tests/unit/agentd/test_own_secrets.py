@@ -1,0 +1,34 @@
+"""The secrets in the files of variables that code loads itself."""
+
+import os
+
+import pytest
+
+from agentd.execution.own_secrets import secrets_in_files
+from flowctl.model.networks.source import Source, SourceKind
+from tests.projects import write
+
+
+@pytest.mark.parametrize(
+    "file",
+    [
+        "app/.env",
+        "app/.env.production",
+        "app/src/shop/settings/.env",
+        "app/deploy/prod.env",
+        "app/shop/settings.ini",
+        ".env",
+        "etc/shop.conf",
+    ],
+)
+def test_the_files_that_libraries_load_are_found(tmp_path, file):
+    text = "[settings]\nDEBUG=true\nHOST=shop\nexport API_TOKEN='t0 ken'\nDB = pg://a:pa55@db\n"
+    write(tmp_path, {"app/shop.py": "", file: text})
+    source = Source(kind=SourceKind.PATH, watch=(str(tmp_path / "etc/shop.conf"),))
+    assert set(secrets_in_files(str(tmp_path / "app"), source)) == {"t0 ken", "pa55"}
+
+
+def test_samples_and_pipes_are_not_read(tmp_path):
+    write(tmp_path, {".env.example": "PASSWORD=password"})
+    os.mkfifo(tmp_path / ".env")
+    assert secrets_in_files(str(tmp_path), Source(kind=SourceKind.PATH)) == []
