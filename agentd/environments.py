@@ -148,7 +148,7 @@ def _fetch(
         code = fetch_code(
             source, cache=cache, log=log, clock=clock, allowed=allowed, read=read, place=place
         )
-    finally:  # a repository with submodules has two checkouts
+    finally:  # a failure may follow the checkout
         for folder in filter(Path.exists, new):
             written_copies.record_new(cache, folder.name)
     written_copies.record_use(cache, code.checkout, network, uploaded if source.snapshot else None)
@@ -282,7 +282,7 @@ def _build(
     clock: Clock,
 ) -> BuiltEnvironment:
     cache, allowed = settings.paths.cache, settings.allowed_sources
-    base = needs.interpreter(spec.python)
+    base, python_note = needs.interpreter(spec.python)
     packages = needs.packages(check_requirements(spec), base.full_version, allowed)
     python, venv = base.path, ""
     made_of = (packages.requirements, _platform(base), *packages.inputs)
@@ -293,8 +293,9 @@ def _build(
     key = _digest(msgspec.json.encode((code.identity, *made_of)))
     _record(cache, key, _UsageRecord(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
+    note = "\n".join(filter(None, (code.note, python_note)))
     return BuiltEnvironment(
-        python=python, paths=packages.paths, commit=code.commit, key=key, note=code.note
+        python=python, paths=packages.paths, commit=code.commit, key=key, note=note
     )
 
 

@@ -8,11 +8,10 @@ from urllib.parse import quote, unquote
 
 from agentd.provisioning.git_urls import passwords
 from flowctl.model.networks.secret import MIN_LENGTH
+from flowctl.recipe.dependencies.unused_settings import INDEX_VARIABLE, is_build_variable
 
 ReadVariables = Callable[[Callable[[str], bool]], tuple[Mapping[str, str], Sequence[str]]]
 """Returns the variables of a processor whose names a function accepts, and the values that are secret."""
-_INDEX = re.compile(r"(PIP|UV)_(EXTRA_)?INDEX_URL|UV_(DEFAULT_)?INDEX")
-_LOGIN = re.compile(r"(UV_INDEX|POETRY_HTTP_BASIC)_\w+_(USERNAME|PASSWORD)")
 _REFERENCE = re.compile(r"\$\{([A-Z0-9_]+)\}")
 _USER = re.compile(r"(?<=://)[^/\s]*@")
 _PLACE = re.compile(r"://(?:[^/\s]*@)?([^/?\s]*)(\S*)")
@@ -31,13 +30,13 @@ class BuildVariables:
         """Read the variables of the tools, and those to which `lines` refer."""
         self._named = {name for line in lines for name in _REFERENCE.findall(line)}
         self._values, self._secret_values = read(
-            lambda name: name in self._named or _is_of_tool(name)
+            lambda name: name in self._named or is_build_variable(name)
         )
 
     def environment(self) -> dict[str, str]:
         """Return the variables for the tools."""
         named = {_PREFIX + name: self._values[name] for name in self._named & self._values.keys()}
-        own = {name: value for name, value in self._values.items() if _is_of_tool(name)}
+        own = {name: value for name, value in self._values.items() if is_build_variable(name)}
         if index := own.get("UV_DEFAULT_INDEX") or own.get("UV_INDEX_URL"):
             own.setdefault("PIP_INDEX_URL", _without_name(index))  # or that of the host would win
         return named | own
@@ -59,7 +58,7 @@ class BuildVariables:
 
     def indexes(self) -> list[str]:
         """Return the addresses of the indexes that the variables name."""
-        values = (value for name, value in self._values.items() if _INDEX.fullmatch(name))
+        values = (value for name, value in self._values.items() if INDEX_VARIABLE.fullmatch(name))
         return [_without_name(word) for value in values for word in value.split()]
 
     def secrets(self) -> Iterator[str]:
@@ -116,10 +115,6 @@ def _address_parts(secret: str) -> Iterator[str]:
     for host, rest in _PLACE.findall(secret):
         for part in ((host + rest).rstrip("/"), *_LONG_PART.findall(rest)):
             yield from dict.fromkeys((part, unquote(part)))
-
-
-def _is_of_tool(name: str) -> bool:
-    return bool(_INDEX.fullmatch(name) or _LOGIN.fullmatch(name))
 
 
 def _without_name(index: str) -> str:

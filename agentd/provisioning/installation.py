@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from agentd.provisioning import local_packages
+from agentd.provisioning import lfs_files, local_packages
 from agentd.provisioning.build_errors import with_indexes
 from agentd.provisioning.build_variables import tokens
 from agentd.provisioning.builds import BuildLog, run
@@ -42,6 +42,7 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
     """Make `folder` a virtual environment with these packages."""
     variables = packages.variables.environment() | _private_caches(site, packages.owner)
     tools = Installers(site, folder, variables, log, clock)
+    tools.versions |= packages.project.found.tool_versions
     tools.make_environment(is_empty=not packages.needs_tool)
     work = folder.resolve() / "flowctl-build"
     work.mkdir(mode=0o700)
@@ -53,11 +54,13 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
         if project.needs_tool:
             installation.run()
         if packages.requirements:
-            installation.add(_requirement_arguments(packages, work))
+            installation.add(packages.requirements, _requirement_arguments(packages, work))
     except BuildFailed as error:
         message = with_indexes(error.message, installation.origins, indexes)
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
+    lfs_files.check_packages(tools.site_packages, log)
     local_packages.write_metadata(tools.site_packages, project.found.imported)
+    local_packages.write_scripts(Path(tools.python), project.found.imported)
     shutil.rmtree(work)
     _mask_origins(tools.site_packages, log)
 

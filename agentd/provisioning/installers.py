@@ -1,6 +1,6 @@
 """Runs uv, pip and Poetry for one new environment, on this host or in a container.
 
-A tool that is missing or too old is installed from the index of the host.
+A tool that is missing, or whose version does not fit, is installed from the index of the host.
 """
 
 from __future__ import annotations
@@ -17,14 +17,15 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
+from agentd.provisioning import lfs_files
 from agentd.provisioning.builds import BuildLog, build_once, tool_environment
 from agentd.provisioning.index_settings import BEST_MATCH, IndexSettings
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
+from flowctl.recipe.dependencies.tool_versions import SUPPORTED
 
 INSTALLING = "installing the requirements"
-_VERSIONS = {"uv": ">=0.13", "poetry": ">=2.1,<3", "pip": ">=22.3"}
 _PIP_INSTALL = ("install", "--no-input", "--progress-bar=off", "--disable-pip-version-check")
 _UV_INSTALL = ("pip", "install", "--compile-bytecode", "--no-progress")
 _PIP_RUNNER = "__pip-runner__.py"
@@ -64,6 +65,8 @@ class Installers:
         self.python = str(folder / "bin" / "python")
         self._host_uv = find_uv() if site.is_host else ""
         self._has_pip = False
+        self.versions = dict(SUPPORTED)
+        """The versions of each tool that may install the packages."""
 
     @cached_property
     def settings(self) -> IndexSettings:
@@ -110,7 +113,7 @@ class Installers:
     @property
     def prefers_uv(self) -> bool:
         """Whether uv, which is faster, installs a list that does not belong to pip."""
-        return self._has_recent_uv and not self.settings.needs_pip
+        return self._has_suitable_uv and not self.settings.needs_pip
 
     @property
     def requires_uv(self) -> bool:
@@ -144,17 +147,25 @@ class Installers:
     def run_uv_pip(self, arguments: Sequence[str], variables: Mapping[str, str], cwd: Path) -> None:
         """Install with `uv pip`, which gets no setting of pip apart from these variables."""
         command = [self.uv, *_UV_INSTALL, "--python", self.python, *arguments]
-        self.run(command, INSTALLING, variables, cwd)
+        # pip fetches the files that a git dependency has in LFS, and uv only if it is told to.
+        lfs = {"UV_GIT_LFS": "1"} if self._site.is_host and lfs_files.has_program() else {}
+        self.run(command, INSTALLING, {**lfs, **variables}, cwd)
 
     @cached_property
     def uv(self) -> str:
-        """The program uv, in a version that reads all projects."""
-        return self._host_uv if self._has_recent_uv else str(self._provide("uv") / "bin" / "uv")
+        """The program uv, in a version that reads the project."""
+        if self._has_suitable_uv:
+            return self._host_uv
+        in_path = shutil.which("uv") if self._site.is_host else None
+        if in_path and in_path != self._host_uv and self._fits("uv", [in_path, "--version"]):
+            return in_path
+        return str(self._provide("uv") / "bin" / "uv")
 
     @cached_property
-    def _has_recent_uv(self) -> bool:
-        if self._host_uv == str(Path(sys.executable).with_name("uv")):
-            return True  # that of the extra `uv`
+    def _has_suitable_uv(self) -> bool:
+        is_of_extra = self._host_uv == str(Path(sys.executable).with_name("uv"))
+        if is_of_extra and self.versions["uv"] == SUPPORTED["uv"]:
+            return True
         return bool(self._host_uv) and self._fits("uv", [self._host_uv, "--version"])
 
     @cached_property
@@ -195,12 +206,12 @@ class Installers:
         with suppress(BuildFailed):
             output = self.run(command, f"looking for {tool}")
             if found := re.search(rf"^{tool} (\d[\d.]*\d)", output, re.MULTILINE):
-                return allows(_VERSIONS[tool], found[1])
+                return allows(self.versions[tool], found[1])
         return False
 
     def _provide(self, tool: str) -> Path:
         """Return an environment that has a tool; builds on this host share it."""
-        requirement = tool + _VERSIONS[tool]
+        requirement = tool + self.versions[tool]
         is_own = self._site.is_host and tool != "pip"  # pip must also run on the base interpreter
         base = sys.executable if is_own else self._site.python
         key = f"{requirement} {Path(base).resolve()}"

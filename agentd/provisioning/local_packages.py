@@ -1,8 +1,10 @@
-"""Make the packages that are imported from a checkout known to installers and to `importlib.metadata`."""
+"""Give the packages that are imported from a checkout what an installation would: metadata and scripts."""
 
 from __future__ import annotations
 
 import json
+import re
+import shlex
 import shutil
 import zipfile
 from collections.abc import Mapping
@@ -13,6 +15,19 @@ from flowctl.recipe.dependencies.collected import LocalProject, name_in
 _WHEEL = "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _MARK = "FLOWCTL"
 """A file by which the metadata of a placeholder is recognized."""
+_SCRIPT_NAME = re.compile(r"\w[\w.+-]*")
+_SCRIPT_TARGET = re.compile(r"\s*([\w.]+)\s*:\s*([\w.]+)")
+_SCRIPT = """\
+#!/bin/sh
+'''exec' {python} "$0" "$@"
+' '''
+import sys
+from importlib import import_module
+
+if __name__ == "__main__":
+    sys.exit(import_module("{module}").{function}())
+"""
+"""A program for both the shell and Python: a line with `#!` cannot have every path."""
 
 
 def placeholder(folder: Path, name: str, package: LocalProject) -> Path:
@@ -39,6 +54,20 @@ def write_metadata(site: Path, packages: Mapping[str, LocalProject]) -> None:
         (folder / "METADATA").write_text(_metadata(name, package, []))
         if package.entry_points:
             (folder / "entry_points.txt").write_text(package.entry_points, "utf-8")
+
+
+def write_scripts(python: Path, packages: Mapping[str, LocalProject]) -> None:
+    """Write the scripts of these packages beside the interpreter of an environment."""
+    for package in packages.values():
+        for name, reference in package.scripts.items():
+            file = python.with_name(name) if _SCRIPT_NAME.fullmatch(name) else None
+            target = _SCRIPT_TARGET.match(reference)
+            if not (file and target) or file.is_symlink():  # the links are the interpreter
+                continue
+            quoted = shlex.quote(str(python))
+            file.unlink(missing_ok=True)  # it may be a link into the cache of uv
+            file.write_text(_SCRIPT.format(python=quoted, module=target[1], function=target[2]))
+            file.chmod(0o755)
 
 
 def is_installed_from(site: Path, folder: Path) -> bool:

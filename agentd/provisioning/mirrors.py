@@ -22,6 +22,7 @@ from flowctl.errors import BuildFailed
 from flowctl.model.networks.source import is_commit, remote_ref
 
 FETCH_SECONDS = 600.0
+LFS_SECONDS = 1200.0
 LOCAL_SECONDS = 120.0
 
 _SHA = re.compile(r"[0-9a-f]{40}")
@@ -36,7 +37,7 @@ _FLAGS = (
     "-c", "fetch.fsckObjects=true",
     "-c", "submodule.recurse=false",
 )  # fmt: skip
-_MODULE = re.compile(r"submodule\.(.+?)\.(path|url|update)=(.*)")
+_MODULE = re.compile(r"submodule\.(.+)\.(path|url|update)")
 
 
 NO_REDIRECTS = {"http.followRedirects": "false"}
@@ -56,6 +57,8 @@ class Mirror:
     """The local copy of one repository; use it only while holding its lock."""
 
     def __init__(self, url: str, folder: Path, log: BuildLog, *, redirects: bool = True) -> None:
+        self.address = url
+        """With its login."""
         self._url, self._secret_url = split_secret(url)
         self.folder = folder
         self._log = log
@@ -93,28 +96,64 @@ class Mirror:
         build_once(folder, lambda work: self.write_tree(commit, work), clock=clock)
 
     def write_tree(self, commit: str, work: Path) -> None:
-        """Write the files of a commit into a folder; submodules stay empty folders."""
-        index = self.folder / f"index.{os.getpid()}"
-        env = {"GIT_INDEX_FILE": str(index), "GIT_WORK_TREE": str(work)}
-        try:
-            self._local(["read-tree", commit], env)
+        """Write the files of a commit into a folder, without submodules and the content of Git LFS."""
+        with self._index_of(commit, work) as env:
             tree = self._local(["write-tree"], env).strip()
             expected_tree = self._local(["rev-parse", "--verify", f"{commit}^{{tree}}"]).strip()
             if tree != expected_tree:
                 raise self._log.fail(f"commit {commit} does not match its checksum")
             self._local(["checkout-index", "--all"], env)
+
+    @contextmanager
+    def _index_of(self, commit: str, work: Path) -> Iterator[dict[str, str]]:
+        """Yield the variables with which git has a commit as its index, and `work` as its files."""
+        index = self.folder / f"index.{os.getpid()}"
+        env = {"GIT_INDEX_FILE": str(index), "GIT_WORK_TREE": str(work)}
+        try:
+            self._local(["read-tree", commit], env)
+            yield env
         finally:
             index.unlink(missing_ok=True)
 
+    def uses_lfs(self, commit: str) -> bool:
+        """Return whether the attributes of a commit name Git LFS."""
+        search = ["grep", "--quiet", "filter=lfs", commit, "--", ":(glob)**/.gitattributes"]
+        try:
+            self._local(search)
+        except BuildFailed:  # no line matches
+            return False
+        return True
+
+    def lfs_paths(self, commit: str, work: Path, patterns: Sequence[str]) -> set[str]:
+        """Return the paths in Git LFS; with `patterns` as in .gitignore, only those that match."""
+        options = ["--ignored", *(f"--exclude={text}" for text in patterns)] if patterns else []
+        listing = ["ls-files", "-z", "--cached", *options, "--", ":(attr:filter=lfs)"]
+        with self._index_of(commit, work) as env:
+            return set(self._local(listing, env, is_logged=False).split("\0")) - {""}
+
+    def fetch_lfs(self, commit: str, settings: Mapping[str, str]) -> None:
+        """Download the files of a commit that are in Git LFS, with further settings of git."""
+        remote = {"remote.origin.url": self._url}
+        self._remote(["lfs", "fetch", "origin", commit], LFS_SECONDS, {**remote, **settings})
+
+    def lfs_object(self, digest: str) -> Path:
+        """Return where `fetch_lfs` stores the file with this SHA-256."""
+        return self.folder / "lfs" / "objects" / digest[:2] / digest[2:4] / digest
+
+    def settings_in(self, commit: str, file: str) -> list[tuple[str, str]]:
+        """Return the keys and values in a file of a commit that has the format of git's settings."""
+        if file not in self._entries(commit, [file]):
+            return []
+        listing = ["config", "--blob", f"{commit}:{file}", "--list", "-z"]
+        entries = self._local(listing, is_logged=False).split("\0")
+        return [(key, value) for key, _, value in (entry.partition("\n") for entry in entries)]
+
     def submodules(self, commit: str) -> list[Submodule]:
         """Return the submodules of a commit that `.gitmodules` lists."""
-        if ".gitmodules" not in self._entries(commit, [".gitmodules"]):
-            return []
-        listed = ["config", "--blob", f"{commit}:.gitmodules", "--list"]
         modules: dict[str, dict[str, str]] = {}
-        for line in self._local(listed, is_logged=False).splitlines():
-            if found := _MODULE.fullmatch(line):
-                modules.setdefault(found[1], {})[found[2]] = found[3]
+        for key, value in self.settings_in(commit, ".gitmodules"):
+            if named := _MODULE.fullmatch(key):
+                modules.setdefault(named[1], {})[named[2]] = value
         known = {
             module["path"]: module
             for module in modules.values()
@@ -191,8 +230,10 @@ class Mirror:
         command = ["--git-dir", str(self.folder), *words]
         return self._run(command, f"git {words[0]}", env=env, is_logged=is_logged)
 
-    def _remote(self, words: Sequence[str], timeout: float) -> str:
-        settings = dict(self._settings)
+    def _remote(
+        self, words: Sequence[str], timeout: float, more: Mapping[str, str] | None = None
+    ) -> str:
+        settings = {**self._settings, **(more or {})}
         if self._secret_url:
             settings[f"url.{self._secret_url}.insteadOf"] = self._url
         env = git_settings(settings)
@@ -256,7 +297,6 @@ def _environment(url: str) -> dict[str, str]:
         "GIT_CONFIG_GLOBAL": "/dev/null",
         "GIT_ALLOW_PROTOCOL": "file" if local else "https:ssh",
         "GIT_ASKPASS": "true",
-        "GIT_LFS_SKIP_SMUDGE": "1",
         "GIT_SSH_COMMAND": "ssh -oBatchMode=yes -oStrictHostKeyChecking=yes -oControlMaster=no"
         " -oConnectTimeout=15",
     }

@@ -80,18 +80,27 @@ class CodePackages:
         """Return the versions of Python that the code allows; empty for any."""
         return detect.required_python(self._source, self._read)
 
-    def interpreter(self, python: str) -> Interpreter:
-        """Return the interpreter for the key `python`; without that key, `.python-version` is preferred.
+    def interpreter(self, python: str) -> tuple[Interpreter, str]:
+        """Return the interpreter for the key `python`, and a note if it is not the preferred one.
+
+        Without that key, `.python-version` is preferred.
 
         Raises:
             BuildFailed: this host has none that the code allows.
         """
         required = self.required_python()
-        if not python and (preferred := detect.preferred_python(self._source, self._read)):
-            with suppress(BuildFailed):
-                return find_interpreter(preferred, required)
-            self._log.write(f"this host has no Python {preferred}, which .python-version names")
-        return find_interpreter(python, required)
+        preferred = "" if python else detect.preferred_python(self._source, self._read)
+        if not preferred:
+            return find_interpreter(python, required), ""
+        with suppress(BuildFailed):
+            return find_interpreter(preferred, required), ""
+        other = find_interpreter(python, required)
+        note = (
+            f"this host has no Python {preferred}, which .python-version names; "
+            f"using {other.full_version}"
+        )
+        self._log.write(note)
+        return other, note
 
     def packages(self, lines: Sequence[str], python: str, allowed: Sequence[str]) -> Packages:
         """Return the packages for a version of Python, with the requirements `lines` of the processor.
@@ -116,6 +125,7 @@ class CodePackages:
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
         if project.needs_tool or found.imported or (own and found.uv_folder):
             inputs.append(self._digest(project))
+        inputs += [package.scripts for package in found.imported.values() if package.scripts]
         inputs += variables.identity()
         owner = self._network if variables.has_login else ""
         if owner:

@@ -34,6 +34,7 @@ from flowctl.recipe.dependencies.collected import (
 )
 from flowctl.recipe.dependencies.requirement_files import GENERATED, PROJECT_URL
 from flowctl.services.hosts.distribution import find_installed
+from flowctl.text import texts
 
 POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")
 _RESOLVING = "resolving the dependencies"
@@ -90,9 +91,10 @@ class ProjectInstallation:
             self._with_requirements()
         self._build_own_extensions()
 
-    def add(self, arguments: Sequence[str]) -> None:
-        """Install further requirements from where the project gets its own packages."""
+    def add(self, requirements: Sequence[str], arguments: Sequence[str]) -> None:
+        """Install further requirements, which `arguments` name, as the project gets its own packages."""
         found = self._found
+        arguments = [*self._constraints(requirements), *arguments]
         has_indexes = bool(found.index or found.extra_indexes)
         if found.uv_folder or (has_indexes and self._uses_uv()):
             self._make_copy()
@@ -108,9 +110,25 @@ class ProjectInstallation:
         else:
             self._tools.pip_install(_without_refresh(arguments))
 
+    def _constraints(self, requirements: Sequence[str]) -> list[str]:
+        """Return the options that apply the constraints of the project to what `requirements` need."""
+        if any("--hash=" in line for line in requirements):
+            return []  # they pin every package
+        named = set(map(name_in, requirements))
+        lines = [
+            self._variables.renamed(line)
+            for line in self._found.constraints
+            if name_in(line) not in named
+        ]
+        return ["-c", self._write("constraints.txt", lines)] if lines else []
+
     def _make_copy(self) -> None:
-        if not self._copy.exists():
-            shutil.copytree(self._project.checkout, self._copy, symlinks=True)
+        if self._copy.exists():
+            return
+        shutil.copytree(self._project.checkout, self._copy, symlinks=True)
+        for folder in {".", self._found.top} if self._found.file or self._found.uv_folder else ():
+            self._edit(pyproject.file_in(folder), lambda table: _allow(dig(table, "tool", "uv")))
+            self._edit(posixpath.normpath(f"{folder}/uv.toml"), _allow)
 
     def _uses_uv(self) -> bool:
         """Return whether uv, and not pip, installs the lists of packages of this project."""
@@ -141,14 +159,12 @@ class ProjectInstallation:
         file = pyproject.file_in(found.top)
         config = posixpath.normpath(f"{found.top}/uv.toml")
 
-        def change(table: dict[str, Any]) -> None:
-            _allow(table.get("tool", {}).get("uv", {}))
-            if not found.is_locked:
-                settings = table.setdefault("tool", {}).setdefault("uv", {})
-                settings.setdefault("exclude-dependencies", []).extend(sorted(found.skipped))
+        def exclude_skipped(table: dict[str, Any]) -> None:
+            settings = table.setdefault("tool", {}).setdefault("uv", {})
+            settings.setdefault("exclude-dependencies", []).extend(sorted(found.skipped))
 
-        self._edit(file, change)
-        self._edit(config, _allow)
+        if not found.is_locked:
+            self._edit(file, exclude_skipped)
         variables = {**host.connection(), "UV_PROJECT_ENVIRONMENT": str(self._tools.folder)}
         own = found.table(config) or dig(found.table(file), "tool", "uv")
         if host.mirror and not (default_index(own) or host.has_uv_project_index):
@@ -262,7 +278,7 @@ class ProjectInstallation:
         lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
         is_uv = self._uses_uv()
         install = self._uv_install if is_uv else tools.pip_install
-        if lines and found.tool is Tool.PIP:
+        if lines and found.tool in (Tool.PIP, Tool.UV_PIP):
             tools.add_seed_packages()
         main = GENERATED if GENERATED in found.lines else found.file
         for has_hash in sorted({line.has_hash for line in lines}, reverse=True):
@@ -272,19 +288,19 @@ class ProjectInstallation:
             install([*options, "-r", str(self._path(main))], self._copy)
 
     def _uv_install(self, arguments: Sequence[str], cwd: Path) -> None:
-        if self._found.uv_folder:
+        folder = self._found.uv_folder
+        if folder and project_indexes.uv_places(self._found, folder):
             self._install_by_settings(arguments)
             return
         index = self._variables.expanded(self._found.index)
         extras = [self._variables.expanded(url) for url in self._found.extra_indexes]
+        cwd = self._path(folder) if folder else cwd
         self._tools.uv_install(arguments, cwd, index=index, extra_indexes=extras)
 
     def _install_by_settings(self, arguments: Sequence[str]) -> None:
         """Let `uv pip` read the settings of the project; as for its lock files, the host only replaces PyPI."""
         found, host = self._found, self._tools.settings
         folder = found.uv_folder
-        self._edit(pyproject.file_in(folder), lambda table: _allow(dig(table, "tool", "uv")))
-        self._edit(posixpath.normpath(f"{folder}/uv.toml"), _allow)
         variables = host.connection()
         places = project_indexes.uv_places(found, folder)
         if found.index:
@@ -301,9 +317,9 @@ class ProjectInstallation:
                 return line.has_hash == has_hash
             return has_hash or line.text != "--require-hashes"
 
-        texts = {line.number: line.text for line in self._found.lines[file] if is_kept(line)}
-        numbers = range(1, max(texts, default=0) + 1)
-        text = "".join(f"{texts.get(number, '')}\n" for number in numbers)
+        kept = {line.number: line.text for line in self._found.lines[file] if is_kept(line)}
+        numbers = range(1, max(kept, default=0) + 1)
+        text = "".join(f"{kept.get(number, '')}\n" for number in numbers)
         if self._found.uv_folder not in ("", "."):  # paths start at the top, but uv runs there
             text = re.sub(r"(?m)(?:^|(?<=\s))\./", lambda _: f"{self._copy}/", text)
         self._path(file).write_text(self._variables.renamed(self._located(text)), "utf-8")
@@ -352,15 +368,16 @@ class ProjectInstallation:
         """Change a TOML file of the copy."""
         import tomlkit  # takes time
 
-        table = tomllib.loads(self._found.read(file) or "")
+        text = texts.read(self._path(file)) if self._path(file).is_file() else ""
+        table = tomllib.loads(text)
         change(table)
-        if table != self._found.table(file):
+        if table != tomllib.loads(text):
             self._path(file).write_text(tomlkit.dumps(table), "utf-8")
 
 
 def _allow(settings: dict[str, Any]) -> None:
     """Remove the settings of uv that would keep a host from installing."""
-    settings.pop("required-version", None)  # hosts have one uv for all projects
+    settings.pop("required-version", None)  # see `tool_versions`
     settings.pop("managed", None)
 
 

@@ -13,6 +13,7 @@ from flowctl.errors import FlowError
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import Source
 from flowctl.model.networks.snapshots import ReadBlobs, StoredFile
+from flowctl.system.files import write_project_file
 
 SUFFIX = "-project"
 """Ends the name of each checkout of a project."""
@@ -59,12 +60,7 @@ def _write(
     if sum(len(blobs[entry.digest]) for entry in missing.values()) > snapshots.MAX_SIZE:
         raise FlowError("it is too large")
     for path, entry in missing.items():
-        file, content = work / path, blobs[entry.digest]
-        if entry.kind == "link":
-            file.symlink_to(os.fsdecode(content.replace(b"\0", b"")))
-        else:
-            file.touch(0o777 if entry.kind == "executable" else 0o666, exist_ok=False)
-            file.write_bytes(content)
+        write_project_file(work / path, entry.kind, blobs[entry.digest])
 
 
 def _check_links(entries: Mapping[str, StoredFile], top: Path) -> None:

@@ -99,10 +99,11 @@ def _from_git(
     opened = mirrors.open_mirror(url, cache=cache, log=log, clock=clock, allowed=allowed)
     with opened as mirror:
         commit, note = mirror.resolve(ref)
-        checkout = place(commit)
-        mirror.check_out(commit, checkout, clock=clock)
-        has_submodules = bool(mirror.submodules(commit))
-    if has_submodules:
+        checkout = None
+        if not (mirror.submodules(commit) or mirror.uses_lfs(commit)):
+            checkout = place(commit)
+            mirror.check_out(commit, checkout, clock=clock)
+    if checkout is None:  # submodules need other mirrors, so this one must be unlocked
         checkout = check_out(url, commit, place, cache=cache, log=log, clock=clock, allowed=allowed)
     root = _root(checkout, source, log)
     identity = f"git {checkout.name} {source.path}"

@@ -1,4 +1,4 @@
-"""Check out a commit with its submodules, each at its pinned commit, into one shared folder."""
+"""Check out a commit with its submodules, each at its pinned commit, and with its files in Git LFS."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-from agentd.provisioning import mirrors
+from agentd.provisioning import lfs_files, mirrors
 from agentd.provisioning.allowed_sources import SourceRefused, check_address
 from agentd.provisioning.builds import BuildLog, build_once
 from agentd.provisioning.git_urls import passwords, submodule_url
@@ -33,11 +33,11 @@ def check_out(
 
     Raises:
         SourceRefused: there are `allowed` sources, and a submodule is none of them.
-        BuildFailed: the commit or a submodule cannot be fetched, or there are too many submodules.
+        BuildFailed: a part cannot be fetched, or there are too many submodules.
     """
     # Submodules are only checked when they are fetched.
     suffix = f"-{sha256(repr(allowed).encode()).hexdigest()[:8]}" if allowed else ""
-    folder = place(f"{commit}-submodules{suffix}")
+    folder = place(f"{commit}-complete{suffix}")
     writer = _SubmoduleWriter(cache, log, clock, allowed)
     build_once(folder, partial(writer.write, url, commit), clock=clock)
     return folder
@@ -60,8 +60,9 @@ class _SubmoduleWriter:
         with opened as mirror:
             mirror.resolve(commit)
             mirror.write_tree(commit, folder)
-            found = mirror.submodules(commit)
-        for submodule in found:
+            lfs_files.replace_pointers(mirror, commit, folder, self._log, self._allowed)
+            submodules = mirror.submodules(commit)
+        for submodule in submodules:
             self._count += 1
             if self._count > MAX_SUBMODULES:
                 raise self._log.fail(f"there are more than {MAX_SUBMODULES} submodules")
@@ -72,7 +73,8 @@ class _SubmoduleWriter:
                 raise
             except BuildFailed as error:
                 message = self._log.redact(f"submodule {path} cannot be fetched: {error.message}")
-                raise _SubmoduleFailed(message, log=str(self._log.path), remedy=_REMEDY) from error
+                remedy = error.remedy if isinstance(error, lfs_files.LfsFailed) else _REMEDY
+                raise _SubmoduleFailed(message, log=str(self._log.path), remedy=remedy) from error
 
     def _write_below(
         self, submodule: mirrors.Submodule, parent: str, folder: Path, path: str

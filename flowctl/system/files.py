@@ -1,4 +1,4 @@
-"""Write files so that no reader sees half of one, whenever the writer ends."""
+"""Write files; most so that no reader sees half of one, whenever the writer ends."""
 
 from __future__ import annotations
 
@@ -58,3 +58,12 @@ def sync_folder(folder: Path, dir_fd: int | None = None) -> None:
         # A folder may be writable but not readable, and some file systems cannot sync one.
         if error.errno not in (errno.EACCES, errno.EINVAL):
             raise
+
+
+def write_project_file(path: Path, kind: str, content: bytes) -> None:
+    """Create a `file`, `executable` or `link` of an uploaded project, in a folder that nobody reads yet."""
+    if kind == "link":
+        path.symlink_to(os.fsdecode(content.replace(b"\0", b"")))
+    else:
+        path.touch(0o777 if kind == "executable" else 0o666, exist_ok=False)
+        path.write_bytes(content)

@@ -12,13 +12,12 @@ import re
 import signal
 import site
 import sys
-import sysconfig
 import traceback
 from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
-from flowctl.portable.applications.settings import setting_fields
+from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _PORTABLE = os.path.dirname(os.path.dirname(__file__))
@@ -182,7 +181,7 @@ def _versions() -> dict[str, str]:
 def _configuration(opened: set[str]) -> list[str]:
     """Return the files that were read, and are neither code nor part of a package or of the system."""
     temporary = os.environ.get(FILES_VARIABLE, "/dev")
-    skipped = (*_OF_SYSTEM, os.path.join(temporary, ""), os.path.join(_standard_library(), ""))
+    skipped = (*_OF_SYSTEM, os.path.join(temporary, ""), STANDARD_LIBRARY)
     files = {os.path.abspath(file) for file in [*opened] if os.path.isfile(file)}
     return sorted(
         file
@@ -212,15 +211,15 @@ def _added_code(import_path: list[str]) -> list[str]:
 
 def _outer_code(import_path: list[str]) -> list[str]:
     """Return the places of installed packages, and of other imported ones outside of this folder."""
-    standard, here = _standard_library(), os.getcwd()
+    known = [STANDARD_LIBRARY, os.getcwd()]
     found = {
         folder
         for folder in map(os.path.abspath, filter(os.path.isdir, import_path))
-        if folder.endswith("-packages") or not _is_within(folder, [standard, here])
+        if folder.endswith("-packages") or not _is_within(folder, known)
     }
     for name, file in {**dict(_editable_files()), **_module_files()}.items():
         is_top = "." not in name and name not in _OF_FLOWCTL
-        if is_top and os.path.isfile(file) and not _is_within(file, [standard, here, *found]):
+        if is_top and os.path.isfile(file) and not _is_within(file, [*known, *found]):
             found.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
     return sorted(found)
 
@@ -242,10 +241,6 @@ def _module_files() -> dict[str, str]:
     modules = [*sys.modules.items()]
     files = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in modules)
     return {name: os.path.abspath(file) for name, file in files if isinstance(file, str)}
-
-
-def _standard_library() -> str:
-    return sysconfig.get_path("stdlib")
 
 
 def _is_within(path: str, folders: list[str]) -> bool:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import sys
 from collections.abc import Collection
 from contextlib import suppress
+from enum import Enum
 from itertools import islice
 from pathlib import PurePath
+from types import MappingProxyType
 from typing import Any, Iterator
 
 _URL = re.compile(r"(?:file://|[\w+]*sqlite[\w+]*:///)(?!:memory:)([^?]+).*")
@@ -16,12 +19,18 @@ _NAME_OF_PATH = re.compile(r"(?i:root|dir|directory|folder|filename)$|\.location
 """Names whose values are paths even if they are relative, and nothing exists there yet."""
 _NAME_OF_FILE = re.compile(r"(?i:path|file)$")
 _PLAIN = (str, bytes, int, float, bool, type(None))
-_STANDARD_LIBRARY = os.path.join(os.path.dirname(os.__file__), "")
-_DEPTH = 4
-_MOST_ITEMS = 1000
-"""A longer list or dictionary holds data, not settings."""
-_MOST_VALUES = 2000
-"""Of one setting, only so many are read."""
+STANDARD_LIBRARY = os.path.join(os.path.dirname(os.__file__), "")
+_VALUE_MODULES = re.compile(
+    r"_?(datetime|decimal|uuid|fractions|ipaddress|re|zoneinfo|pytz|yarl|celery\.schedules"
+    r"|pydantic\.networks|pydantic_core)(\..*)?"
+)
+"""Modules whose objects have a `repr` that shows their value, and does nothing else."""
+_RECORDS = frozenset({"SimpleNamespace", "BaseModel"})
+_DEPTH = 20
+_MOST_LISTED = 2000
+"""Of one setting, so many values are reported; a digest stands for the others."""
+_MOST_VALUES = 200_000
+"""A larger setting holds data. Beyond this, only the lengths of its collections are compared."""
 
 
 def setting_fields(project: str) -> dict[str, Any]:
@@ -32,10 +41,14 @@ def setting_fields(project: str) -> dict[str, Any]:
         name: module for name, module in list(sys.modules.items()) if _is_in(module, project)
     }
     for name, value in _settings(modules):
-        for inner_name, item in islice(_plain_values(name, value, modules, _DEPTH), _MOST_VALUES):
+        inner = _plain_values(name, value, modules, _DEPTH, {})
+        for inner_name, item in islice(inner, _MOST_LISTED):
             values.add((inner_name, repr(item)))
             if path := _path_of(inner_name, item):
                 paths.setdefault(inner_name, os.path.realpath(path))
+        if rest := repr(list(islice(inner, _MOST_VALUES)))[1:-1]:
+            portable = rest.replace(project, "").encode(errors="replace")
+            values.add((f"{name}.rest", hashlib.sha256(portable).hexdigest()))
     return {"settings": list(values), "path_settings": paths}
 
 
@@ -55,13 +68,13 @@ def _settings(modules: dict[str, Any]) -> Iterator[tuple[str, Any]]:
 
 def _is_in(module: Any, project: str) -> bool:
     file = getattr(module, "__dict__", {}).get("__file__")
-    if not isinstance(file, str) or "site-packages" in file or file.startswith(_STANDARD_LIBRARY):
+    if not isinstance(file, str) or "site-packages" in file or file.startswith(STANDARD_LIBRARY):
         return False
     return os.path.abspath(file).startswith(os.path.join(project, ""))
 
 
 def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
-    """Return the settings in a Celery or Flask application, or in a class of the project or its object."""
+    """Return the settings in a Celery or Flask application, in a class of the project or its object, or in a record."""
     # Only `type` is safe with any object: `isinstance` would evaluate a lazy one.
     kind = value if issubclass(type(value), type) else type(value)
     bases = {base.__name__ for base in type(value).__mro__}
@@ -70,7 +83,8 @@ def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
             return list(value.conf.table(with_defaults=False, censored=False).items())
         if "Flask" in bases:
             return list(value.config.items())
-        if kind.__module__ in modules:
+        is_record = bases & _RECORDS or hasattr(type(value), "__dataclass_fields__")
+        if kind.__module__ in modules or is_record:
             return [item for item in vars(value).items() if not item[0].startswith("__")]
     except Exception:  # such as an object with slots
         return []
@@ -78,28 +92,61 @@ def _attributes(value: Any, modules: Collection[str]) -> list[tuple[str, Any]]:
 
 
 def _plain_values(
-    name: str, value: Any, modules: Collection[str], depth: int
+    name: str, value: Any, modules: Collection[str], depth: int, seen: dict[int, tuple[str, Any]]
 ) -> Iterator[tuple[str, Any]]:
-    """Yield the texts, numbers and paths in a setting, with names such as `DATABASES.default.HOST`."""
+    """Yield the single values in a setting, with names such as `DATABASES.default.HOST`."""
     kind = type(value)
     if kind in _PLAIN or issubclass(kind, PurePath):
         yield name, value
-    elif depth:
-        for key, item in _parts(value, modules):
-            if type(key) in (str, int):
-                yield from _plain_values(f"{name}.{key}", item, modules, depth - 1)
+    elif (text := _text_of(value)) is not None:
+        yield name, ("value", text)  # no text, which might be taken for a path
+    elif id(value) in seen:
+        yield name, ("same as", seen[id(value)][0])
+    elif depth and (parts := _parts(value, modules)):
+        seen[id(value)] = name, value  # kept, so that no other object gets its ID
+        if len(parts) > _MOST_LISTED:
+            yield f"{name}.length", len(parts)
+        for key, item in parts:
+            if label := _label(key):
+                yield from _plain_values(f"{name}.{label}", item, modules, depth - 1, seen)
+
+
+def _text_of(value: Any) -> str | None:
+    """Return the text by which a value of a library is compared; None if it is no single value."""
+    kind = type(value)
+    with suppress(Exception):
+        if issubclass(kind, str):
+            return str.__str__(value)
+        if not issubclass(kind, type) and hasattr(kind, "get_secret_value"):
+            return str(value.get_secret_value())
+        if _VALUE_MODULES.fullmatch(kind.__module__) and not issubclass(kind, type):
+            return None if " at 0x" in repr(value) else repr(value)
+    return None
 
 
 def _parts(value: Any, modules: Collection[str]) -> list[tuple[Any, Any]]:
-    """Return the keys and items of a collection or an object; of a long collection, only its length."""
+    """Return the keys and items of a collection or an object."""
     kind = type(value)
-    if kind not in (dict, list, tuple, set, frozenset):
-        return _attributes(value, modules)
-    if len(value) > _MOST_ITEMS:
-        return [("length", len(value))]
-    if kind in (set, frozenset):
-        return [("item", item) for item in value]
-    return list(value.items() if kind is dict else enumerate(value))
+    if issubclass(kind, Enum):
+        return [("name", value.name), ("value", value.value)]
+    if issubclass(kind, dict):  # by the methods of `dict`: a subclass may load its items
+        return list(dict.items(value))
+    if kind is MappingProxyType:
+        return list(value.items())
+    for sequence in (list, tuple):
+        if issubclass(kind, sequence):
+            return list(enumerate(sequence.__iter__(value)))
+    if kind in (set, frozenset):  # sorted: the order of paths differs in a copy
+        return [("item", item) for item in sorted(value, key=_label)]
+    return _attributes(value, modules)
+
+
+def _label(key: Any) -> str:
+    """Return the text for a key of a dictionary or an item of a set; empty if it has no stable one."""
+    kind = type(key)
+    if kind in _PLAIN or issubclass(kind, (PurePath, Enum)):
+        return str(key) or "''"
+    return _text_of(key) or ""
 
 
 def _path_of(name: str, value: Any) -> str:

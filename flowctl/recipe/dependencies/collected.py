@@ -62,6 +62,8 @@ class LocalProject:
     version: str
     entry_points: str
     """The content of its `entry_points.txt`."""
+    scripts: dict[str, str] = field(default_factory=dict)
+    """The `MODULE:FUNCTION` of each program that it provides."""
     is_required: bool = False
     """Whether a requirements file needs it."""
     requires: list[str] = field(default_factory=list)
@@ -99,7 +101,9 @@ class Dependencies:
     extra_indexes: list[str] = field(default_factory=list)
     """Their further indexes, or the primary sources of Poetry."""
     uv_folder: str = ""
-    """The folder whose settings of uv name indexes; `uv pip` then runs there."""
+    """The folder whose settings of uv choose indexes or packages; `uv pip` then runs there."""
+    tool_versions: dict[str, str] = field(default_factory=dict)
+    """The versions of uv or Poetry that both the project and flowctl can use, if the project limits them."""
     locked: dict[str, list[str]] = field(default_factory=dict)
     """The versions in the lock file of the packages that may be needed."""
     skipped: set[str] = field(default_factory=lambda: set(OWN_NAMES))

@@ -13,7 +13,14 @@ from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import AUTO, Source
-from flowctl.recipe.dependencies import locks, project_indexes, pyproject, unlocked
+from flowctl.recipe.dependencies import (
+    locks,
+    project_indexes,
+    pyproject,
+    tool_versions,
+    unlocked,
+    unused_settings,
+)
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
     Tool,
@@ -79,6 +86,11 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
         _add_tool_settings(found)
         if source.dependencies:
             project_indexes.add(found)
+            tool_versions.add(found)
+        if source.dependencies == AUTO:
+            found.warnings += unused_settings.of_files(found)
+        if source.dependencies and not groups:
+            found.warnings += unused_settings.of_groups(found)
     if not found.file:
         found.imported.clear()  # without packages it needs no environment
         found.compiled.clear()

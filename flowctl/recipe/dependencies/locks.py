@@ -25,6 +25,7 @@ from flowctl.recipe.dependencies.collected import (
 )
 
 _UV_PATHS = ("editable", "virtual", "directory", "path")
+_NO_NAME = ""
 _Entries = Mapping[str, Sequence[Table]]
 """The entries of a lock file by name."""
 _Need = tuple[str, str]
@@ -35,13 +36,15 @@ def inspect_uv(
     found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
 ) -> None:
     """Add what uv.lock has for the member of its workspace that contains `folder`."""
-    entries = _entries(_open(found, Tool.UV).get("package", ()))
+    lock = _open(found, Tool.UV)
+    entries = _entries([*lock.get("package", ()), *_uv_groups_only(found, lock)])
     found.project, root = _uv_member(found, entries, folder)
     declared = (*dig(root, "metadata", "provides-extras"), *dig(root, "optional-dependencies"))
     select("extra", extras, dict.fromkeys(declared, ()))
     known = dict.fromkeys(dig(root, "metadata", "requires-dev"), ()) | dig(root, "dev-dependencies")
     roots = [{"name": root["name"], "extra": extras}, *select("group", groups, known)]
     needs = _add_needed(found, entries, _needs(roots))
+    found.locked.pop(_NO_NAME, None)
     used = [(package, extra) for name, extra in needs for package in entries[name]]
     for package in _uv_selected(found, entries, root, extras, groups):
         for key in package["source"].keys() & _UV_PATHS:
@@ -91,6 +94,22 @@ def _entries(packages: Iterable[Table]) -> _Entries:
     for package in packages:
         entries[canonicalize_name(package["name"])].append(package)
     return entries
+
+
+def _uv_groups_only(found: Dependencies, lock: Table) -> Iterator[Table]:
+    """Yield an entry for a pyproject.toml with only groups, which uv.lock has in its manifest."""
+    groups = dig(lock, "manifest", "dependency-groups")
+    has_project = "project" in found.table(pyproject.file_in(found.top))
+    if groups and not (has_project or dig(lock, "manifest", "members")):
+        yield {
+            "name": _NO_NAME,
+            "source": {"virtual": "."},
+            "metadata": {"requires-dev": groups},
+            "dev-dependencies": {
+                name: [{**item, "extra": item.get("extras", ())} for item in items]
+                for name, items in groups.items()
+            },
+        }
 
 
 def _uv_member(found: Dependencies, entries: _Entries, folder: str) -> tuple[str, Table]:

@@ -28,6 +28,7 @@ _CLAUSE = re.compile(r"(\^|~=|~|[<>=!]=|[<>=])?\s*(\d[\w.*+!-]*)")
 _COMPILERS = ("maturin", "scikit_build_core", "mesonpy")
 """Build backends for extension modules."""
 _EXTENSIONS = re.compile(r"^[^#\n]*\b(ext_modules|rust_extensions|cffi_modules)\b", re.MULTILINE)
+_SETUP_METADATA = re.compile(r"^\[(metadata|options)\]", re.MULTILINE)
 _PACKAGE_DIR = re.compile(r"""package_dir\s*=\s*(?:\{\s*['"]{2}\s*:\s*['"]|=\s*)([\w./-]+)""")
 """The folder of all packages, in setup.py or setup.cfg."""
 
@@ -49,6 +50,19 @@ def is_static(table: Table) -> bool:
     is_dynamic = "dependencies" in dig(table, "project", "dynamic")
     return bool(
         dig(table, "tool", "poetry", "dependencies") or ("project" in table and not is_dynamic)
+    )
+
+
+def is_package(found: Dependencies, folder: str) -> bool:
+    """Return whether a folder can be built; a pyproject.toml may have only groups and settings of tools."""
+    table = found.table(file_in(folder))
+    backend = dig(table, "build-system", "build-backend") or "setuptools"
+    return bool(
+        "project" in table
+        or own_name(table)
+        or not backend.startswith("setuptools")
+        or found.exists(f"{folder}/setup.py")
+        or _SETUP_METADATA.search(_setup_text(found, folder))
     )
 
 
@@ -113,7 +127,9 @@ def add_folder(found: Dependencies, folder: str) -> bool:
         _add_import_path(found, folder, table, setup)
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
-        package = LocalProject(_normal_version(version), "".join(_entry_points(table)))
+        groups = _entry_points(table)
+        scripts = groups["gui_scripts"] | groups["console_scripts"]
+        package = LocalProject(_normal_version(version), _entry_points_text(groups), scripts)
         if name not in found.imported:
             found.warnings += _dynamic_warnings(file_in(folder), name, table, package.version)
         found.imported.setdefault(name, package)
@@ -128,6 +144,17 @@ def _dynamic_warnings(file: str, name: str, table: Table, version: str) -> Itera
         yield f"{name} has a dynamic version, so importlib.metadata gives tasks the version 0; {remedy}"
     if any(key in dynamic for key in ("entry-points", "scripts", "gui-scripts")):
         yield f"{name} has dynamic entry points, so tasks find only those in its pyproject.toml; {remedy}"
+    if _has_script_files(table):
+        yield f"hosts do not install the script files of {name}; tasks can run them by their paths"
+
+
+def _has_script_files(table: Table) -> bool:
+    of_poetry = dig(table, "tool", "poetry", "scripts").values()
+    return bool(
+        dig(table, "tool", "setuptools", "script-files")
+        or dig(table, "tool", "hatch", "build", "targets", "wheel", "shared-scripts")
+        or not all(map(_function_of, of_poetry))
+    )
 
 
 def _normal_version(text: str) -> str:
@@ -180,16 +207,34 @@ def _is_compiled(table: Table, setup: str) -> bool:
     )
 
 
-def _entry_points(table: Table) -> Iterator[str]:
+def _entry_points(table: Table) -> dict[str, dict[str, str]]:
+    """Return the references to functions, by group and name."""
     project, poetry = dig(table, "project"), dig(table, "tool", "poetry")
     groups = {
         "console_scripts": dig(project, "scripts") or dig(poetry, "scripts"),
         "gui_scripts": dig(project, "gui-scripts"),
         **(dig(project, "entry-points") or dig(poetry, "plugins")),
     }
-    for group, items in groups.items():
-        if points := [f"{name} = {to}\n" for name, to in items.items() if isinstance(to, str)]:
-            yield f"[{group}]\n{''.join(points)}"
+    return {
+        group: {name: target for name, value in items.items() if (target := _function_of(value))}
+        for group, items in groups.items()
+    }
+
+
+def _function_of(entry_point: str | Table) -> str:
+    """Return the reference of an entry point, which Poetry may give as a table; empty for a file."""
+    if isinstance(entry_point, str):
+        return entry_point
+    is_function = entry_point.get("type") == "console"
+    return str(entry_point["reference"] if is_function else entry_point.get("callable", ""))
+
+
+def _entry_points_text(groups: dict[str, dict[str, str]]) -> str:
+    lines = []
+    for group, points in groups.items():
+        if points:
+            lines += [f"[{group}]", *(f"{name} = {target}" for name, target in points.items())]
+    return "".join(f"{line}\n" for line in lines)
 
 
 def requirements(

@@ -60,7 +60,7 @@ class RequirementFiles:
     def add_project(self, folder: str, extras: Sequence[str], groups: Sequence[str]) -> None:
         """Add a file that requires what a pyproject.toml or setup.py does."""
         table = self._found.table(pyproject.file_in(folder))
-        if pyproject.is_static(table):
+        if pyproject.is_static(table) or not pyproject.is_package(self._found, folder):
             pyproject.add_folder(self._found, folder)
             needed = pyproject.requirements(self._found, table, extras, groups)
             texts = [self._dependency(item, folder) for item in needed]

@@ -39,6 +39,8 @@ def tool_of(found: Dependencies, folder: str) -> Tool:
     has_settings = dig(table, "tool", "uv") or found.exists(f"{folder}/uv.toml")
     if "project" in table and (has_settings or _workspace(found, folder) != folder):
         return Tool.UV
+    if has_settings and "dependency-groups" in table and not pyproject.is_package(found, folder):
+        return Tool.UV
     return Tool.ANY
 
 
@@ -107,7 +109,7 @@ def _add_named(
     found.addresses += addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
     found.addresses += addresses([pyproject.standard_lists(table), pyproject.poetry_lists(table)])
     found.addresses += addresses(dig(table, "tool", "poetry", "source"))
-    if not pyproject.is_static(table):
+    if not pyproject.is_static(table) and pyproject.is_package(found, folder):
         found.dynamic.append(folder)
     direct = {name: keys for name, _, keys in _sources(found, folder) if keys.keys() & _DIRECT}
     for item in pyproject.requirements(found, table, extras, groups):

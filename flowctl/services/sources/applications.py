@@ -34,6 +34,7 @@ from flowctl.text.formatting import first_of, printable
 
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all slots of an agent."""
+_MOST_HOME_IMPORTS = 5
 
 
 class Discovery:
@@ -343,14 +344,24 @@ def _import_path(folders: Iterable[str]) -> dict[str, str]:
 
 
 def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> HomeImport:
-    """Return an import without the variables of the files that the application loads itself, by its own rules."""
+    """Return an import without the variables of the files that the application loads itself, by its own rules.
+
+    It gets only those without which it fails: the application needs them before it loads a file.
+    """
     opened = first.report.opened
     others = tuple(file for file in spec.env_file if os.path.realpath(file.path) not in opened)
     if others == spec.env_file:
         return first
     environ = _inherited_by_import(shell) | _given_variables(replace(spec, env_file=others))
-    report = report_of(spec.source, environ, first.report.interpreter)
-    return first if report.failure else HomeImport(report, environ)
+    for _ in range(_MOST_HOME_IMPORTS):
+        report = report_of(spec.source, environ, first.report.interpreter)
+        if not report.failure:
+            return HomeImport(report, environ)
+        lacking = ({*report.variables} & first.environ.keys()) - report.environ.keys()
+        if not lacking:
+            break
+        environ |= {name: first.environ[name] for name in lacking}
+    return first  # it runs only with the variables of the recipe, as its tasks will
 
 
 def _inherited_by_import(hidden: Collection[str]) -> dict[str, str]:

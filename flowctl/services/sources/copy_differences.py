@@ -5,14 +5,15 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from flowctl.model.networks.flow import ProcessorSpec, Source
 from flowctl.services.sources.probes import Report
 from flowctl.services.sources.project_files import is_environment
+from flowctl.text.dotenv_files import is_dotenv
 from flowctl.text.formatting import first_of, printable
 
-_DOTENV = re.compile(r"\.env(?:[._-].+)?|.+\.env")
 _WRITTEN = re.compile(
     r"(?i)(?<![a-z])(?:media|uploads?|downloads?|out(?:put)?|exports?|cache|logs?|logging|te?mp"
     r"|storages?|data|databases?|db|backups?)(?![a-z])"
@@ -46,7 +47,7 @@ class CopyDifferences:
 
     def dotenv_files(self) -> list[str]:
         """Return the absolute paths of the files of variables that the import reads, and a copy lacks."""
-        found = [file for file in sorted(self._left_out) if _DOTENV.fullmatch(Path(file).name)]
+        found = [file for file in sorted(self._left_out) if is_dotenv(Path(file).name)]
         links = {file for file in found if os.path.realpath(file) != file}
         return [file for file in found if not (file in links and os.path.realpath(file) in found)]
 
@@ -58,6 +59,14 @@ class CopyDifferences:
         """Return whether the folder of the code, or the project, has a `.env` that is neither uploaded nor read."""
         files = {os.path.realpath(top / ".env") for top in (folder, self._root)}
         return any(map(os.path.isfile, files - {*self._uploaded, *self._report.opened}))
+
+    def own_modules(self) -> dict[str, bytes]:
+        """Return the content of the uploaded modules that the import has loaded, by relative path."""
+        modules = {}
+        for file in {*self._report.modules} & {*self._uploaded}:
+            with suppress(OSError):  # the upload reports it
+                modules[os.path.relpath(file, self._root)] = Path(file).read_bytes()
+        return modules
 
     def lacking(self, replaced: Collection[str]) -> list[str]:
         """Return the files that the import reads and a copy lacks, except for those that are `replaced`."""
@@ -74,7 +83,7 @@ class CopyDifferences:
             printable(os.path.relpath(path, self._root))
             for path in map(Path, [*self._report.configuration, *added_code])
             if path.is_relative_to(top) and not path.is_relative_to(self._root)
-            if not _DOTENV.fullmatch(path.name)
+            if not is_dotenv(path.name)
         ]
 
     def configuration(self) -> str:
@@ -102,7 +111,7 @@ class CopyDifferences:
         filled = {*files, *(folder for file in files for folder in file.parents)}
         for name, text in moved.items():
             path = Path(text)
-            if text in self._left_out or _DOTENV.fullmatch(path.name):
+            if text in self._left_out or is_dotenv(path.name):
                 continue  # they have their own warnings
             if _WRITTEN.search(name) or path not in filled:
                 yield name, path

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
 import subprocess
 from collections.abc import Mapping
 from functools import cached_property
@@ -27,13 +28,15 @@ from flowctl.text import texts
 _TIMEOUT = 10.0
 _FETCH_TIMEOUT = 120.0
 ALL_REFS = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
+_FOLDER = "040000"
 _ELSEWHERE = frozenset({"120000", "160000"})
 """The modes of links and submodules."""
-_SSH = {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
-"""Unless the user has another setting, ssh asks no questions."""
+_FILTER = re.compile(r"^(?!\s*#|\S*\.ipynb\s).*\sfilter=(\S+)", re.MULTILINE)
+"""A filter in .gitattributes; those of notebooks only remove outputs."""
 _ENVIRONMENT = {
     "GIT_ALLOW_PROTOCOL": "https:ssh:file",
     "GIT_TERMINAL_PROMPT": "0",
+    "SSH_ASKPASS_REQUIRE": "never",
     "LC_ALL": "C",
 }
 
@@ -58,6 +61,7 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
         done = subprocess.run(
             command, cwd=folder, env=git_environment(), stdin=subprocess.DEVNULL,
             capture_output=True, timeout=timeout, check=False,
+            start_new_session=True,  # without a terminal, the user's ssh asks no questions
         )  # fmt: skip
     except subprocess.TimeoutExpired as error:
         raise InvalidInput(f"cannot read {url}: no answer within {timeout:.0f}s") from error
@@ -79,9 +83,7 @@ def git_environment() -> dict[str, str]:
         "GIT_OBJECT_DIRECTORY",
         "GIT_QUARANTINE_PATH",
     )
-    return (
-        _SSH | {name: text for name, text in os.environ.items() if name not in own} | _ENVIRONMENT
-    )
+    return {name: text for name, text in os.environ.items() if name not in own} | _ENVIRONMENT
 
 
 class Repository:
@@ -146,6 +148,27 @@ class Repository:
     def is_file(self, path: str) -> bool:
         """Return whether a path is a regular file."""
         return self._modes.get(posixpath.normpath(path), "").startswith("100")
+
+    def file_text(self, path: str) -> str | None:
+        """Return the text of a file; None if there is none.
+
+        Raises:
+            InvalidInput: it is no text, or it may be in a submodule or behind a link.
+        """
+        path = posixpath.normpath(path)
+        if self.is_file(path):
+            return texts.decode(self._git("show", f"{self._commit}:{path}"), path)
+        if self.may_have(path) and self._modes.get(path) != _FOLDER and path != ".":
+            raise InvalidInput(f"{path} cannot be read without a checkout")
+        return None
+
+    def filters(self) -> set[str]:
+        """Return the names of the filters that its attributes give to files, such as `lfs`."""
+        files = (path for path in self._modes if posixpath.basename(path) == ".gitattributes")
+        contents = (self._git("show", f"{self._commit}:{file}") for file in files)
+        return {
+            name for text in contents for name in _FILTER.findall(text.decode(errors="replace"))
+        }
 
     def provides(self, name: str) -> bool:
         """Return whether the code may have a module or package of this top-level name."""

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 from collections.abc import Callable
+from contextlib import suppress
 from enum import Enum
+from functools import cache
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -22,7 +25,7 @@ from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources.git_code import Repository, remote_commits
-from flowctl.services.sources.project_code import ProjectCode
+from flowctl.services.sources.project_code import ProjectCode, planned_python
 from flowctl.text.formatting import first_of
 
 _MOVING = re.compile(r"(?:^|[\s@])git\+(?!\S+@[0-9a-f]{7,40}\b)")
@@ -158,6 +161,31 @@ class PlannedCode:
                 remedy="set `path` to the folder that contains the module",
             )
         self._check_imports(spec, repository.text, repository.provides)
+        with suppress(InvalidInput):  # the build reports it
+            self._check_filters(spec, repository.filters())
+            self._check_dependencies(spec, repository)
+
+    def _check_filters(self, spec: ProcessorSpec, filters: set[str]) -> None:
+        if "lfs" in filters and not shutil.which("git-lfs"):
+            self.warnings.append(
+                f"the repository of {spec.name} has files in Git LFS, and builds fail on hosts that "
+                "lack git-lfs, as this machine does; install it"
+            )
+        if others := sorted(filters - {"lfs"}):
+            self.warnings.append(
+                f"hosts do not run the filter {first_of(others)} of .gitattributes, so {spec.name} "
+                "gets those files as the repository stores them; if tasks read them, use a `project` source"
+            )
+
+    def _check_dependencies(self, spec: ProcessorSpec, repository: Repository) -> None:
+        if not spec.source.dependencies:
+            return
+        from flowctl.recipe.dependencies import detect  # loads `packaging`
+
+        read = cache(repository.file_text)
+        listed = detect.read_dependencies(spec.source, read, planned_python(spec))
+        warnings = filter(None, [listed.outdated, *listed.warnings])
+        self.warnings += [text for text in dict.fromkeys(warnings) if text not in self.warnings]
 
     def _check_files(self, spec: ProcessorSpec, *, is_new: bool) -> None:
         source = spec.source
@@ -201,6 +229,10 @@ class PlannedCode:
             )
 
     def _check_packages(self, spec: ProcessorSpec) -> None:
+        if spec.env and (spec.requirements or spec.source.dependencies) and not spec.interpreter:
+            from flowctl.recipe.dependencies import unused_settings  # loads `packaging`
+
+            self.warnings += unused_settings.of_variables(spec.name, spec.env)
         for text in requirements.packages(spec.requirements):
             local = requirements.local_package(text)
             if _MOVING.search(text):

@@ -6,7 +6,7 @@ import os
 import platform
 import posixpath
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import astuple
 from functools import cache
@@ -18,11 +18,13 @@ from msgspec.structs import replace
 from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
+from flowctl.model.networks.secret import EnvFile
 from flowctl.model.networks.snapshots import Blobs, StoredFile, Upload
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
+from flowctl.services.sources import dotenv_readers
 from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
@@ -69,7 +71,7 @@ class ProjectCode:
         if snapshot in self.blobs:
             if source.module:
                 self._check_module(fixed)
-                self._check_imports(replace(source, snapshot=snapshot))
+                self._check_imports(replace(source, snapshot=snapshot), spec.env_file)
             self._check_dependencies(fixed, is_new=present is None)
         return fixed
 
@@ -83,7 +85,7 @@ class ProjectCode:
 
         try:
             required = detect.required_python(spec.source, read)
-            version = spec.python if spec.python[:1].isdigit() else platform.python_version()
+            version = planned_python(spec)
             found = detect.read_dependencies(spec.source, read, version)
             if found.outdated:
                 raise InvalidInput(found.outdated)
@@ -109,11 +111,15 @@ class ProjectCode:
     def _warn(self, warnings: list[str]) -> None:
         self.warnings += [text for text in dict.fromkeys(warnings) if text not in self.warnings]
 
-    def _check_imports(self, source: Source) -> None:
-        """Report the modules of the project that the code imports, and that are not uploaded."""
+    def _check_imports(self, source: Source, env_files: Sequence[EnvFile]) -> None:
+        """Report the modules that the code imports and the files of variables that it opens, if they are not uploaded."""
         root = Path(source.project).resolve()
         files = _loaded_files(root) if _is_loaded(source) else self._imported_files(source)
-        if missing := sorted(file for file in files if self.content(source.snapshot, file) is None):
+        contents = {file: self.content(source.snapshot, file) for file in files}
+        modules = {file: content for file, content in contents.items() if content}
+        names = {os.path.basename(file.path) for file in env_files if file.path}  # noqa: PTH119
+        self._warn(list(dotenv_readers.warnings(modules, names)))
+        if missing := sorted(file for file, content in contents.items() if content is None):
             ignored = _outermost_missing(missing[0], self.entries(source.snapshot))
             warning = (
                 f"the code imports {first_of(missing)}, which .gitignore or `exclude` leaves out of the "
@@ -251,6 +257,11 @@ class ProjectCode:
                     paths = snapshots.changed_files(self.entries(old), self.entries(new))
                     more = [f"and {len(paths) - _LISTED:,} more"] if paths[_LISTED:] else []
                     yield change.name, (*map(printable, paths[:_LISTED]), *more)
+
+
+def planned_python(spec: ProcessorSpec) -> str:
+    """Return the version of Python for which a plan reads the dependencies of a processor."""
+    return spec.python if spec.python[:1].isdigit() else platform.python_version()
 
 
 def _is_loaded(source: Source) -> bool:

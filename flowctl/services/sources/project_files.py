@@ -16,6 +16,8 @@ from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
+from flowctl.system.files import write_project_file
+from flowctl.text import lfs_pointers
 from flowctl.text.formatting import first_of, size
 
 _NEVER = frozenset(
@@ -37,6 +39,8 @@ _SECRET_VALUE = re.compile(rb"(?i)(?:secret|token|password|_key)\w{0,40}=['\"]?[
 _PACKAGE_LIST = re.compile(r".+\.(?:txt|in|toml|lock)|pip\.(?:conf|ini)|Pipfile|setup\.(?:py|cfg)")
 _LOGIN = re.compile(rb"https?://(?:[^\s/:@]{0,200}:[^\s/@$*{<][^\s/@]{0,4000}|[\w-]{20,200})@")
 """A password or a token in a URL, but no placeholder."""
+_GIT_CRYPT = b"\0GITCRYPT\0"
+_SUBMODULE_PATH = re.compile(r"^\s*path\s*=\s*(.*\S)", re.MULTILINE)
 _SQLITE = b"SQLite format 3\0"
 
 
@@ -48,7 +52,8 @@ def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Pat
         InvalidInput: the folder or one of its files cannot be read.
     """
     files, skipped = _read_files(folder, exclude, private)
-    return Upload(*snapshots.pack(files), tuple(_warnings(skipped, files)))
+    warnings = (*_warnings(skipped, files), *_checkout_warnings(Path(folder), exclude, files))
+    return Upload(*snapshots.pack(files), warnings)
 
 
 def _read_files(
@@ -76,18 +81,10 @@ def copy_project(
 ) -> None:
     """Write the files that `read_project` reads into a new folder; raises as that does, or OSError."""
     files, _ = _read_files(folder, exclude, private)
-    target.mkdir(parents=True)
+    target.mkdir(mode=0o700, parents=True)
     for path, (kind, content) in files.items():
-        _write(target / path, kind, content)
-
-
-def _write(file: Path, kind: FileKind, content: bytes) -> None:
-    file.parent.mkdir(parents=True, exist_ok=True)
-    if kind == "link":
-        file.symlink_to(os.fsdecode(content))
-    else:
-        file.touch(0o700 if kind == "executable" else 0o600)
-        file.write_bytes(content)
+        (target / path).parent.mkdir(parents=True, exist_ok=True)
+        write_project_file(target / path, kind, content)
 
 
 def file_statuses(
@@ -124,6 +121,39 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
             f"functions get a copy of the database {first_of(found)}; to share it, "
             "list it in .gitignore and open it by an absolute path"
         )
+
+
+def _checkout_warnings(
+    root: Path, exclude: Sequence[str], files: dict[str, tuple[FileKind, bytes]]
+) -> Iterator[str]:
+    """Yield warnings for the parts of a repository that its checkout lacks."""
+    contents = {path: content for path, (_, content) in sorted(files.items())}
+    remedy = "or list them in `exclude` if tasks do not need them"
+    if pointers := [path for path in contents if lfs_pointers.digest_in(contents[path])]:
+        yield (
+            f"tasks would read pointers of Git LFS in place of {first_of(pointers)}; "
+            f"run `git lfs pull`, {remedy}"
+        )
+    if locked := [path for path in contents if contents[path].startswith(_GIT_CRYPT)]:
+        yield f"tasks would read {first_of(locked)} encrypted; run `git-crypt unlock`, {remedy}"
+    excluded = list(rules_of(root, exclude))
+    declared = _SUBMODULE_PATH.findall(contents.get(".gitmodules", b"").decode(errors="replace"))
+    empty = [
+        path
+        for path in declared
+        if _is_empty_folder(root / path) and not verdict(str(root / path), True, excluded)
+    ]
+    if empty:
+        yield (
+            f"submodules are not checked out: {first_of(empty)}; "
+            f"run `git submodule update --init --recursive`, {remedy}"
+        )
+
+
+def _is_empty_folder(folder: Path) -> bool:
+    with suppress(OSError, ValueError):
+        return not any(folder.iterdir())
+    return False
 
 
 def _is_secret(name: str, content: bytes) -> bool:

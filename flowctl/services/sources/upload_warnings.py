@@ -10,7 +10,7 @@ from pathlib import Path
 from flowctl.errors import FlowError
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.secret import EnvFile
-from flowctl.services.sources import env_files
+from flowctl.services.sources import dotenv_readers, env_files
 from flowctl.services.sources.copy_differences import CopyDifferences, source_line
 from flowctl.services.sources.trial_imports import HomeImport, Trial, import_in_copy
 from flowctl.text.formatting import first_of, printable
@@ -94,6 +94,9 @@ class UploadWarnings:
                 "files and the shell override earlier ones; check that the application needs no other order, "
                 "and reads them from os.environ"
             )
+        else:
+            loaded = {printable(Path(file).name) for file in self._env_files}
+            yield from dotenv_readers.warnings(self._copy.own_modules(), loaded)
         if not self._env_files and self._copy.has_unread_dotenv(Path(source.project, source.path)):
             yield "the file .env is not uploaded; if tasks read it when they run, list it in `env_file`"
 

@@ -431,3 +431,33 @@ def test_only_an_index_that_uv_searches_takes_a_requirements_file_from_pip() -> 
     constrained = read(files | {"uv.toml": f'constraint-dependencies = ["web<2"]\n{index}'})
     assert plain.tool is Tool.UV_PIP
     assert plain.settings != constrained.settings
+
+
+PROJECT = '[project]\nname = "shop"\ndependencies = ["web"]\n'
+GROUPS = '[dependency-groups]\nworker = ["web"]\ntests = ["test"]\n'
+
+
+@pytest.mark.parametrize(
+    ("files", "words"),
+    [
+        ({"pyproject.toml": GROUPS}, "add `groups: [worker]`"),
+        ({"pyproject.toml": f'{PROJECT}{GROUPS}[tool.uv]\ndefault-groups = "all"'}, "[worker]"),
+        ({"pyproject.toml": f'{PROJECT}[tool.poetry.group.pdf.dependencies]\npdf = "*"'}, "[pdf]"),
+        ({"pyproject.toml": PROJECT, "pdm.lock": ""}, "pdm export"),
+        ({"Pipfile.lock": ""}, "pipenv requirements"),
+        ({"requirements.txt": "web", "pip.conf": "index-url = https://a"}, "do not read pip.conf"),
+        ({"pyproject.toml": f'{PROJECT}[tool.setuptools]\nscript-files = ["a"]'}, "script files"),
+        ({"pyproject.toml": f'{PROJECT}[tool.uv]\nrequired-version = "<0.9"'}, "uv>=0.13"),
+        ({"pyproject.toml": f'{PROJECT}[tool.uv]\nrequired-version = ">=0.9,<2"'}, ""),
+        ({"pyproject.toml": PROJECT + GROUPS}, ""),
+        ({"requirements.txt": "web", "Pipfile.lock": ""}, ""),
+    ],
+)
+def test_settings_that_builds_do_not_use_are_named(files: dict[str, str], words: str) -> None:
+    assert [words in warning for warning in read(files).warnings] == ([True] if words else [])
+
+
+def test_a_lock_file_of_groups_alone_can_be_outdated() -> None:
+    lock = "[manifest.dependency-groups]\nworker = []\n"
+    files = {"pyproject.toml": GROUPS, "uv.lock": lock}
+    assert "web" in read(files, groups=("worker",)).outdated

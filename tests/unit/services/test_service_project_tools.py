@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -123,8 +124,9 @@ def test_uv_applies_its_settings_without_a_lock_file(
         "libs/common/pyproject.toml": pyproject("top", name="common"),
         "libs/common/common.py": "",
     }
-    (warning,) = apply(control, write(project, files)).warnings
-    assert "other is outside of the project" in warning
+    outside, version = apply(control, write(project, files)).warnings
+    assert "other is outside of the project" in outside
+    assert "`required-version` of uv is ==0.1, but hosts install with uv>=0.13" in version
     assert origins(control) == {"top": "1.0 public", "base": "1.0 public", "common": "local"}
     assert not [path for path in indexes.requests if "flowctl" in path or "other" in path]
 
@@ -388,3 +390,68 @@ def test_further_requirements_use_the_index_of_the_project(
     keys = with_secret(control, "UV_INDEX_CORP_PASSWORD", UV_INDEX_CORP_USERNAME=USER)
     apply(control, project, keys | {"requirements": ["own==1.0"]})
     assert origins(control) == {"own": "1.0 private"}
+
+
+GROUPS = '[dependency-groups]\nmain = ["top"]\ndev = ["own"]\n'
+
+
+@pytest.mark.parametrize(
+    "kind",
+    ["plain", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("uv", "locked"))],
+)
+def test_a_pyproject_with_only_groups_is_not_built(
+    control: Control, project: Path, indexes: Indexes, kind: str
+) -> None:
+    settings = "" if kind == "plain" else '[tool.uv]\nconstraint-dependencies = ["base<2"]'
+    write(project, {"pyproject.toml": GROUPS + settings})
+    if kind == "locked":
+        uv_lock(project, indexes)
+    source = {"project": ".", "module": "shop.tasks", "groups": ["main"]}
+    assert not apply(control, project, {"source": source}).warnings
+    base = "2.0 public" if kind == "plain" else "1.0 public"
+    assert origins(control) == {"top": "1.0 public", "base": base}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"requirements.txt": "", "uv.toml": 'constraint-dependencies = ["base<2"]'},
+        {"requirements.txt": "-c limits.txt", "limits.txt": "base<2\ntop==9"},
+        {"pyproject.toml": pyproject(more='[tool.uv]\noverride-dependencies = ["base==1"]')},
+    ],
+    ids=["uv.toml", "pip", "tool.uv"],
+)
+def test_further_requirements_keep_the_constraints_of_the_project(
+    control: Control, project: Path, indexes: Indexes, files: dict[str, str]
+) -> None:
+    apply(control, write(project, files), {"requirements": ["top"]})
+    assert origins(control) == {"top": "1.0 public", "base": "1.0 public"}
+
+
+@pytest.mark.quick
+def test_the_scripts_of_the_project_are_programs(control: Control, project: Path) -> None:
+    files = {
+        "pyproject.toml": pyproject(more='[project.scripts]\nshop-count = "shop:Cli.main"'),
+        "src/shop/__init__.py": "import sys\nclass Cli:\n    def main(): return len(sys.argv)",
+    }
+    apply(control, write(project, files))
+    program = Path(built(control).python).with_name("shop-count")
+    code = f"import subprocess; print(subprocess.call([{str(program)!r}, 'a b', 'c']))"
+    assert run_python(control, code) == "3\n"
+
+
+@pytest.mark.slow
+def test_a_host_gets_the_version_of_uv_that_the_project_requires(
+    control: Control, project: Path
+) -> None:
+    own = subprocess.check_output([find_uv(), "--version"], text=True).split()[1]
+    write(project, {"pyproject.toml": pyproject(more=f'[tool.uv]\nrequired-version = "!={own}"')})
+    assert not apply(control, project).warnings
+    (installer,) = re.findall(r"\$ (\S+) sync", build_log(control))
+    assert subprocess.check_output([installer, "--version"], text=True).split()[1] != own
+
+
+def build_log(control: Control) -> str:
+    built(control)
+    return "".join(file.read_text() for file in (control.settings.paths.logs / "builds").iterdir())

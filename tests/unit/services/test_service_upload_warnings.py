@@ -198,3 +198,41 @@ def test_the_copy_and_what_its_import_writes_are_removed(project, tmp_path, monk
     monkeypatch.setattr("tempfile.tempdir", str(temporary))
     warnings_of(project, "(BASE.parent / 'logs').mkdir(exist_ok=True)")
     assert [path.name for path in temporary.iterdir()] == ["other"]
+
+
+LIBRARY_VALUES = """
+import collections, datetime, decimal, http, types, pydantic
+IS_HERE = (BASE / "local.production").exists()
+TOKEN = pydantic.SecretStr("real" if IS_HERE else "test")
+KEEP = datetime.timedelta(days=30 if IS_HERE else 1)
+STATUS = http.HTTPStatus.OK if IS_HERE else http.HTTPStatus.GONE
+RATES = collections.OrderedDict({http.HTTPStatus.OK: decimal.Decimal(2 if IS_HERE else 1)})
+OPTIONS = types.MappingProxyType({"a": types.SimpleNamespace(b=IS_HERE)})
+DEEP = [[[[[[[IS_HERE]]]]]]]
+LONG = [*range(5000), IS_HERE]
+SAME_TEXTS = [f"in {BASE}/{number}" for number in range(2500)]
+SAME_TIME = datetime.datetime.now()
+SAME_CIRCLE = []
+SAME_CIRCLE.append(SAME_CIRCLE)
+del IS_HERE
+"""
+
+
+def test_values_of_libraries_and_large_settings_are_compared(project):
+    (warning,) = warnings_of(project, LIBRARY_VALUES, {"local.production": ""})
+    names = names_after("has other values of ", [warning])
+    assert names == ["DEEP", "KEEP", "LONG", "OPTIONS", "RATES", "STATUS", "TOKEN"]
+
+
+@pytest.mark.slow
+def test_an_import_that_needs_a_variable_before_it_loads_its_file_is_compared(project):
+    files = {".env": "STAGE=a\nSITE='https://${STAGE}'", "r.yaml": f"{RECIPE}env_file: .env"}
+    warnings = warnings_of(project, "STAGE = os.environ['STAGE']\nload_dotenv('.env')", files)
+    assert names_after("has other values of ", warnings) == ["$SITE"]
+
+
+@pytest.mark.slow
+def test_a_task_that_opens_the_loaded_file_of_variables_is_named(project):
+    code = "load_dotenv('.env')\n@app.task\ndef pay(): return dotenv_values(BASE / '.env')"
+    (warning,) = warnings_of(project, code, {".env": "SHOP_DB=real"})
+    assert "do not get .env as a file, but functions open it: tasks.py:12;" in warning
