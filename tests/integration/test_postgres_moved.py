@@ -10,9 +10,12 @@ import pytest
 
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.access import Role
 from flowctl.state.db import transaction_ids
 from flowctl.state.store import Store, open_store
 from tests import stores
+from tests.accounts import Team
+from tests.servers.postgres import PostgresServer
 
 AHEAD = 99_999_999_999
 
@@ -87,3 +90,13 @@ def test_a_position_is_found_when_its_events_have_expired(
 ) -> None:
     execute(postgres_empty_url, "DELETE FROM event WHERE id <= 3")
     assert read_after(moved, moved.events.cursor("reader")) == ["new"]
+
+
+def test_the_account_of_a_scheduler_may_correct_the_events(shared_postgres: PostgresServer) -> None:
+    with closing(Team(shared_postgres)) as team:
+        team.add("moved_scheduler", Role.SCHEDULER)
+        with team.store("moved_scheduler") as store:
+            add(store, "old")
+            team.superuser(f"UPDATE event SET written_by = '{AHEAD}'")
+            assert store.events.correct_moved()
+            assert read_after(store, Mark())[-1] == "old"
