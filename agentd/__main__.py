@@ -70,6 +70,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
         settings = load(overrides={"agent": options.name})
         worker_timeouts.current()  # an invalid value would end every worker
         log.set_up(settings.log_level, settings.log_format)
+        log.follow_file(settings.paths.logs)
         log.copy_journal_to(settings.paths.logs / f"agentd-{settings.agent}.log")
         log.reload_on_hangup(lambda: load().log_level)
         code = run(settings, options)

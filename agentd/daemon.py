@@ -277,7 +277,6 @@ class Daemon:
     def _renew_heartbeat(self) -> None:
         self._blind = not self._worker_processes.renew_heartbeat()
         self._show_watching()
-        self._worker_processes.trim_logs()
         systemd.notify(systemd.WATCHDOG)
         if self._machine.ending:  # its workers finish their calls
             systemd.notify(systemd.EXTEND_TIMEOUT)

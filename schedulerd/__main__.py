@@ -44,6 +44,7 @@ def main(words: Sequence[str] | None = None) -> int:
     except Misconfigured as error:
         return _fail(error, 2)
     log.set_up(chosen.log_level, chosen.log_format)
+    log.follow_file(chosen.paths.logs)
     log.copy_journal_to(chosen.paths.logs / "schedulerd.log")
     chosen = replace(chosen, adaptors=(*chosen.adaptors, *otlp.adaptors(os.environ)))
     try:

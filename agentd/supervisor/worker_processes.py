@@ -6,7 +6,6 @@ each worker. A process whose last argument is a file in that folder is one of ou
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import os
 import secrets
@@ -75,8 +74,6 @@ _INHERITED = (
 )
 _INHERITED_PREFIXES = ("LC_", "PYTHON", "AWS_", *engine.PREFIXES)
 """Those of AWS are for a bucket of large values; executors do not get them."""
-MAX_LOG_SIZE = 8 << 20
-_LOG_KEPT = 1 << 20
 _TAIL = 2000
 _HEARTBEAT_TEXT = b"This agent runs: this file is rewritten every two seconds.\n" * 4
 
@@ -428,12 +425,6 @@ class WorkerProcesses:
         self.wakeup_pipe.unlink(missing_ok=True)
         self._stop_marker().unlink(missing_ok=True)
 
-    def trim_logs(self) -> None:
-        """Truncate oversized logs, keeping their end in a separate file."""
-        for process in self._processes.values():
-            with contextlib.suppress(OSError):
-                _trim(self._log_path(process.name))
-
     def _path(self, name: str, ending: str) -> Path:
         return self.folder / f"{quote(name, safe='')}.{ending}"
 
@@ -476,14 +467,3 @@ def _read_tail(path: Path) -> str:
             return file.read().decode(errors="replace").strip()
     except OSError:
         return ""
-
-
-def _trim(path: Path) -> None:
-    """Copy and truncate: the worker keeps appending to the same file."""
-    size = path.stat().st_size
-    if size <= MAX_LOG_SIZE:
-        return
-    with path.open("rb+") as file:
-        file.seek(size - _LOG_KEPT)
-        path.with_suffix(".log.1").write_bytes(file.read())
-        file.truncate(0)

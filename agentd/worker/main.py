@@ -16,7 +16,7 @@ from agentd.worker.worker import Worker
 from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError
 from flowctl.process.hardening import hide, keep_capabilities
-from flowctl.process.log import set_up
+from flowctl.process.log import follow_file, set_up
 from flowctl.process.workers import CUT_SIGNAL
 from flowctl.services.control import Control, open_control
 
@@ -49,6 +49,7 @@ def run(begin: Begin) -> int:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         with ExitStack() as stack:
             identity, control = begin(settings, stack)
+            follow_file(settings.paths.logs)  # a forked worker has its log only now
             control = control or stack.enter_context(
                 open_control(settings, name=identity.worker, worker_of=identity.agent)
             )

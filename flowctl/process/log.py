@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from flowctl.errors import FlowError
+from flowctl.process.log_files import LogFile, file_of_stderr
+from flowctl.text.formatting import harmless
 
 _PLAIN = set(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _PRIORITIES = ((logging.CRITICAL, 2), (logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
 """The lowest level of each priority of syslog; everything below is 7."""
 _QUIET = ("pika", "apscheduler", "paramiko", "urllib3", "peewee", "uvicorn")
-_FILE_BYTES = 8_000_000
 
 
 class JsonFormatter(logging.Formatter):
@@ -37,6 +38,17 @@ class JsonFormatter(logging.Formatter):
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         return json.dumps(line, default=str)
+
+
+class TextFormatter(logging.Formatter):
+    """Formats a record for a terminal, without the control sequences that texts of users may have."""
+
+    def __init__(self) -> None:
+        super().__init__("%(asctime)s %(levelname)-7s %(name)s: %(message)s")
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the record and its traceback."""
+        return harmless(super().format(record))
 
 
 class JournalFormatter(logging.Formatter):
@@ -62,7 +74,7 @@ def set_up(level: str, log_format: str = "auto") -> None:
     if log_format == "auto":
         log_format = "text" if sys.stderr.isatty() else "json"
     formatters = {
-        "text": logging.Formatter("%(asctime)s %(levelname)-7s %(name)s: %(message)s"),
+        "text": TextFormatter(),
         "json": JsonFormatter(),
         "journal": JournalFormatter(),
     }
@@ -75,21 +87,38 @@ def set_up(level: str, log_format: str = "auto") -> None:
         logging.getLogger(name).setLevel(logging.WARNING)
 
 
+def follow_file(folder: Path) -> None:
+    """If stderr is a file in the folder of logs, rotate it, and open it again after others have."""
+    if file := file_of_stderr(folder):
+        for handler in logging.getLogger().handlers:
+            _follow(handler, file)
+
+
 def copy_journal_to(file: Path) -> None:
     """If stderr is the journal of systemd, also write the records to a file, where `flowctl logs` finds them."""
     stream = os.fstat(2)
     if os.environ.get("JOURNAL_STREAM") != f"{stream.st_dev}:{stream.st_ino}":
         return
-    from logging.handlers import RotatingFileHandler
-
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        handler = RotatingFileHandler(file, maxBytes=_FILE_BYTES, backupCount=1, encoding="utf-8")
+        handler = logging.FileHandler(file, encoding="utf-8")
     except OSError as error:
         logging.getLogger(__name__).warning("cannot write %s: %s", file, error.strerror)
         return
+    assert handler.stream is not None
     handler.setFormatter(JsonFormatter())
+    _follow(handler, LogFile(file, [handler.stream.fileno()]))
     logging.getLogger().addHandler(handler)
+
+
+def _follow(handler: logging.Handler, file: LogFile) -> None:
+    def before_writing(_record: logging.LogRecord) -> bool:
+        assert handler.lock is not None
+        with handler.lock:
+            file.follow()
+        return True
+
+    handler.addFilter(before_writing)
 
 
 def reload_on_hangup(read_level: Callable[[], str]) -> None:

@@ -27,7 +27,7 @@ from agentd.machine.inputs import (
     Version,
     WorkerGone,
 )
-from agentd.supervisor.worker_processes import MAX_LOG_SIZE, UNKNOWN_VERSION, WorkerProcesses
+from agentd.supervisor.worker_processes import UNKNOWN_VERSION, WorkerProcesses
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from flowctl.config.settings import Settings, load
 from flowctl.process import wakeup
@@ -232,23 +232,6 @@ def test_secrets_stay_in_private_files_and_environments(
     for path in worker_processes.folder.glob("*.json"):
         assert path.stat().st_mode & 0o077 == 0
     assert worker_processes.folder.stat().st_mode & 0o077 == 0
-
-
-def test_large_log_is_truncated_and_the_worker_keeps_writing(
-    new: Callable[..., WorkerProcesses], settings: Settings
-) -> None:
-    worker_processes = new()
-    _start(worker_processes)
-    _await_report(worker_processes)
-    log = settings.paths.logs / "workers" / f"{NAME}.log"
-    with log.open("ab") as file:
-        file.write(b"x" * MAX_LOG_SIZE + b"end")
-        file.flush()
-        worker_processes.trim_logs()
-        assert log.stat().st_size == 0
-        assert log.with_suffix(".log.1").read_bytes().endswith(b"xend")
-        file.write(b"on")
-    assert log.read_bytes() == b"on"
 
 
 def test_thirty_workers_leave_no_descriptor_and_no_zombie(

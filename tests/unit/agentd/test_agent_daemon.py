@@ -18,7 +18,7 @@ def test_every_new_assignment_listing_notifies_workers() -> None:
     did: list[str] = []
     worker_processes: Any = SimpleNamespace(
         announce=lambda _read: did.append("ring"), show_watching=dict, read_reports=dict, renew_heartbeat=lambda: True,
-        trim_logs=lambda: None, keep_spare=lambda _python: None,
+        keep_spare=lambda _python: None,
     )  # fmt: skip
     machine: Any = SimpleNamespace(
         handle=lambda event, _now: did.append(type(event).__name__) or (),
@@ -47,7 +47,7 @@ def test_every_new_assignment_listing_notifies_workers() -> None:
 def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
     key, inbox = Key("shop", "parse.deploy1"), SimpleQueue[QueueItem]()
     worker_processes: Any = SimpleNamespace(
-        announce=print, show_watching=dict, read_reports=dict, renew_heartbeat=lambda: True, trim_logs=lambda: None,
+        announce=print, show_watching=dict, read_reports=dict, renew_heartbeat=lambda: True,
         prepare_starts=lambda: True, start=lambda build: Started(build.key, 7), pidfd=lambda _key: 7,
         reap=lambda ended: Exited(ended, 1, "no memory"), keep_spare=lambda _python: None,
     )  # fmt: skip
