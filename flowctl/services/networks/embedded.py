@@ -11,13 +11,14 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.values import NULL
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load import embedding
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
+from flowctl.services.networks.handovers import Handovers
 
 _FAILED = (CallStatus.FAILED, CallStatus.CANCELLED)
 _MOST_FAILURES = 100
@@ -83,7 +84,8 @@ def _with_copies(control: Control, network: str) -> NetworkSpec:
 def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Answer | None:
     """Return the first result that left a network after these calls; None while there may be one.
 
-    A run that ended without one returns its first failure, or null if nothing failed and no value waits in a join.
+    A run that ended without one returns its first failure, or else the outcome of the calls that took over from it
+    in a debounce or join. It returns null if nothing failed and no value waits in a join.
     """
     traffic, run_id = control.store.traffic, ids[0]
     count = traffic.calls.run_count(run_id)  # first: the last result may come meanwhile
@@ -96,8 +98,27 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
         return outcome(control, structs.replace(socket, exits=exits), ids)
     call_filter = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
     for call in traffic.calls.page(call_filter)[0]:
-        if call.failure is None or call.failure.type != SKIPPED.type:
-            return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
-    if count.waiting:
+        if failure := _failure(call):
+            return failure
+    return None if count.waiting else _outcome_of_others(control, socket, run_id)
+
+
+def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> Answer | None:
+    """Return the outcome of a run without a result or a failure."""
+    handovers = Handovers(control, RunId(first))
+    calls = handovers.calls.values()
+    exits = [call.id for call in calls if call.socket in socket.exits and not call.is_relay]
+    for call, result in control.store.traffic.calls.outcomes(exits) if exits else ():
+        if result is not None:
+            return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
+    if not handovers.is_complete:
         return None
-    return Answer(id=ids[0], socket=socket.name, status=CallStatus.FINISHED, result=NULL)
+    nothing = Answer(id=first, socket=socket.name, status=CallStatus.FINISHED, result=NULL)
+    return next(filter(None, map(_failure, calls)), nothing)
+
+
+def _failure(call: Call) -> Answer | None:
+    is_skipped = call.failure is not None and call.failure.type == SKIPPED.type
+    if call.status not in _FAILED or is_skipped:
+        return None
+    return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)

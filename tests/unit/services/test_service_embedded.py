@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from pathlib import Path
+from typing import Any
 
 import pytest
 from msgspec import structs
 
 from flowctl.errors import NotFound, RecipeError, Refused
 from flowctl.model.calls.calls import Answer
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.held_calls import superseded_by
+from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.embedding import EntrySocket, with_totals
@@ -172,6 +174,37 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     answer = outcome()
     assert answer
     assert (answer.id, answer.status, answer.result.body) == ("two", CallStatus.FINISHED, b"2")
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_a_superseded_call_gets_the_outcome_that_follows_from_its_successor(
+    control: Control, has_failed: bool
+) -> None:
+    entry = sockets.find(control, "shop/pay.charge")
+    assert isinstance(entry, EntrySocket)
+
+    def end(id_: str, socket: str, run: str, outputs: int = 0, **fields: Any) -> None:
+        done = finished_commit(id_, socket=socket, run_id=RunId(run), **fields)
+        done.call = structs.replace(done.call, outputs=outputs)
+        control.store.traffic.recorder.commit([done])
+
+    def outcome() -> Answer | None:
+        return embedded.outcome(control, entry, [CallId("old")])
+
+    superseded = {"status": CallStatus.SUPERSEDED, "failure": superseded_by("new"), "result": None}
+    end("old", "pay-till.charge", "old", **superseded)
+    assert outcome() is None
+    # The run of the successor has another value, too.
+    end("many", "mail.order", "many", outputs=2)
+    end("other", "pay-book.write", "many", parent="many", result=b"7")
+    end("new", "pay-till.charge", "many", outputs=1, parent="many")
+    assert outcome() is None
+    failed = {"status": CallStatus.FAILED, "failure": Failure(type="E", message=""), "result": None}
+    end("last", "pay-book.write", "many", parent="new", **(failed if has_failed else {}))
+    answer = outcome()
+    assert answer
+    assert (answer.id, answer.failure is not None) == ("last", has_failed)
 
 
 def test_graphs_show_one_card(control: Control) -> None:

@@ -1,0 +1,85 @@
+"""Follows a value that a debounce or a join has handed over to a call of another run."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Sequence
+from contextlib import suppress
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+
+_HANDED_OVER = (CallStatus.SUPERSEDED, CallStatus.JOINED)
+
+
+class _Run:
+    """The calls of a run, by how a value passes from one to the next."""
+
+    def __init__(self, control: Control, run_id: RunId) -> None:
+        traffic = control.store.traffic
+        self.is_quiet = traffic.calls.run_count(run_id).is_quiet(1)  # first: calls may follow
+        self.calls = traffic.calls.run(run_id)
+        self.results = defaultdict[str, list[Call]](list)
+        """The children and retries of each call."""
+        self.receivers = defaultdict[str, list[Call]](list)
+        """By socket, the calls that may have received values of its join or gather."""
+        for call in self.calls:
+            for source in filter(None, (call.parent, call.replays)):
+                self.results[source].append(call)
+            if call.status is not CallStatus.JOINED:
+                self.receivers[call.socket].append(call)
+        values = [call.id for call in self.calls if call.status is CallStatus.JOINED]
+        self.joined_by = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
+
+
+class Handovers:
+    """The calls that continue the superseded and joined calls of a run."""
+
+    def __init__(self, control: Control, run_id: RunId) -> None:
+        self._control = control
+        self._runs: dict[RunId, _Run] = {}
+        self.calls: dict[CallId, Call] = {}
+        """Those calls and all that result from them, nearest first."""
+        self.is_complete = True
+        """Whether no further call can result from them."""
+        handed_over = CallFilter(run_id=run_id, status=_HANDED_OVER, limit=1)
+        if control.store.traffic.calls.page(handed_over)[0]:
+            self._walk([call for call in self._run(run_id).calls if call.status in _HANDED_OVER])
+
+    def _walk(self, first: Sequence[Call]) -> None:
+        pending = deque(first)
+        while pending:
+            call = pending.popleft()
+            if call.id not in self.calls:
+                self.calls[call.id] = call
+                run = self._run(call.run_id)
+                self.is_complete &= run.is_quiet and call.status is not CallStatus.WAITING
+                pending += [*run.results[call.id], *self._successors(call, run)]
+
+    def _successors(self, call: Call, run: _Run) -> list[Call]:
+        """Return the calls that have taken over from a call."""
+        if call.status is CallStatus.SUPERSEDED and call.failure:
+            successors = self._recorded(call.failure.call_id)
+        elif call.id in run.joined_by:
+            successors = self._recorded(run.joined_by[call.id])
+        elif call.status is CallStatus.JOINED:
+            successors = run.receivers[call.socket]
+        else:
+            return []
+        self.is_complete &= bool(successors)
+        return successors
+
+    def _recorded(self, call_id: str) -> list[Call]:
+        with suppress(NotFound):
+            return [self._control.store.traffic.calls.get(CallId(call_id))]
+        return []
+
+    def _run(self, run_id: RunId) -> _Run:
+        if run_id not in self._runs:
+            self._runs[run_id] = _Run(self._control, run_id)
+        return self._runs[run_id]
