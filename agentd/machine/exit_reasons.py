@@ -1,9 +1,17 @@
-"""Describes why a worker ended, as people read it in the reason of a deployment. Pure."""
+"""Describes why a worker or executor ended. Pure."""
 
 from __future__ import annotations
 
+from signal import Signals
+
 MAX_REASON = 4000
-_SIGNALS = {6: "SIGABRT", 9: "SIGKILL", 11: "SIGSEGV", 15: "SIGTERM"}
+
+
+def describe_signal(number: int) -> str:
+    """Return the name of a signal that flowctl has not sent, with its usual cause."""
+    if number == Signals.SIGKILL:
+        return "SIGKILL, usually because the host or container ran out of memory (see `dmesg`)"
+    return Signals(number).name if number in set(Signals) else f"signal {number}"
 
 
 def describe_exit(code: int | None) -> str:
@@ -11,7 +19,7 @@ def describe_exit(code: int | None) -> str:
     if code is None:
         return "worker ended"
     if code < 0:
-        return f"worker ended by {_SIGNALS.get(-code, f'signal {-code}')}"
+        return f"worker ended by {describe_signal(-code)}"
     return f"worker exited with code {code}"
 
 

@@ -43,6 +43,8 @@ class Interrupts:
         """What was raised in the call, or will be as soon as it starts."""
         self.is_armed = False
         """Whether the main thread runs a call."""
+        self.time_limit = 0.0
+        """Seconds that the call may run by a limit that only this process knows."""
         self.cancel_coroutine: Callable[[], str | None] | None = None
         """Set while an event loop runs the call: see `EventLoop.cancel`."""
         self.awaiting_frames: Callable[[], Iterable[FrameType]] = tuple
@@ -76,7 +78,7 @@ class Interrupts:
             received = wire.received
             sleep(LINE_INTERVAL)
             if self.is_armed and wire.received == received:
-                wire.send(BLOCKED, encode({"place": self._line(main)}))
+                wire.send(BLOCKED, encode({"place": self._line(main), "limit": self.time_limit}))
 
     def _line(self, main: int) -> str:
         running = frames_of_call(sys._current_frames().get(main))  # noqa: SLF001

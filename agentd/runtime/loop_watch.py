@@ -81,7 +81,8 @@ class LoopWatch:
                 break
             oldest.setdefault(call.head["task"], call)
         for call in oldest.values():
-            head = encode({"id": call.head["id"], "place": self._line_of(call)})
+            place = self._line_of(call)
+            head = encode({"id": call.head["id"], "place": place, "limit": call.time_limit})
             # With the ID of a call that the worker has ended, the frame would mean a blocked loop.
             with self._wire.lock:
                 if not (call.has_ended or call.error):

@@ -18,6 +18,8 @@ class RunningCall:
     """The timeout or cancellation that the worker requested."""
     grace_ends = float("inf")
     """When it must have ended after that request, in monotonic seconds."""
+    time_limit = 0.0
+    """Seconds that it may run by a limit that only this process knows."""
     has_ended = False
     waits_for_threads = False
     """Whether it must not end after that request while one of its `abandoned` jobs runs."""

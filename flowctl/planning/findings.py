@@ -29,6 +29,8 @@ WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
 NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 """Why no worker consumes a queue, if its processor has no obstacle."""
+FOR_ROOM = "for room in queue"
+"""Marks the alert about a wait for a full queue, which ends with its remedy."""
 PAUSED = "is paused on request"
 """What follows the name of a paused socket or processor."""
 BRIEF_JOIN = timedelta(seconds=5)
@@ -215,11 +217,14 @@ def undesired_state(processor: Processor) -> Finding | None:
 
 def stalled(alert: Alert, call: str = "") -> Finding:
     """Return the finding for the alert about a stalled processor; `call` is the one that it names."""
+    text = alert.sentence
     remedy = f"flowctl logs {alert.object}, then flowctl restart {alert.object}"
     if call:
         remedy = f"flowctl cancel {call} ends it; a `timeout` ends such calls in future"
+    elif FOR_ROOM in text:
+        text, _, remedy = text.rpartition("; ")
     return Finding(
-        PROGRESS, Severity.ERROR, alert.sentence, remedy,
+        PROGRESS, Severity.ERROR, text, remedy,
         kind="processor", name=alert.object, network=alert.network, processor=alert.object,
     )  # fmt: skip
 

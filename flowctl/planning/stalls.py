@@ -2,19 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from math import inf
-from typing import TypeVar
 
 from msgspec import Struct
 
 from flowctl.model.cluster.fleet import LongCall, Worker
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.flow import Processor, SocketSpec
 from flowctl.model.states import AgentStatus
 from flowctl.text.formatting import age, duration, plural
-
-T = TypeVar("T")
 
 FACTOR = 3
 """How many times longer than the longest of its task a call may run."""
@@ -31,7 +28,7 @@ REPORTING = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DR
 """The states of agents whose reports about workers are up to date."""
 
 Longest = Callable[[LongCall], float | None]
-"""Returns the seconds of the longest successful call of the same task; None if there is none."""
+"""Returns the seconds of the longest successful call or batch of the same task; None if there is none."""
 
 
 class DueWork(Struct, frozen=True, kw_only=True):
@@ -45,8 +42,6 @@ class DueWork(Struct, frozen=True, kw_only=True):
     """Calls that wait for a limit, whose place a running call may hold."""
     still: float = 0.0
     """Seconds for which calls have waited and none has ended."""
-    is_in_full_cycle: bool = False
-    """Whether it waits for a full queue in a cycle of processors that all do, so that none will make room."""
     recorded: Sequence[LongCall] = ()
     """Running calls that only their records show: they began before a renaming or a move, in a former worker."""
 
@@ -76,11 +71,12 @@ def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
         if seconds < BLOCKING:
             break
         usual = longest(call)
-        if seconds >= _allowed(usual, _timeout(processor, call), blocks=blocked > 0):
+        timeout = _timeout(processor, call)
+        if seconds >= _allowed(usual, timeout, blocks=blocked > 0):
             notes = [f"{blocked:,} waiting"] if blocked else []
-            notes.append(_usual_text(usual))
+            notes.append(f"its limit is {duration(timeout)}" if timeout else _usual_text(usual))
             return Stall(seconds, f"{title} ({', '.join(notes)}): {describe(call, now)}")
-    if calls or not work.waiting or work.still < NO_CALL + _pause(processor):
+    if calls or not work.waiting or work.still < NO_CALL + longest_pause(processor):
         return None
     text = f"{title}: none of {plural(work.waiting, 'waiting call')} has ended for {duration(work.still)}"
     reason = next((worker.reason for worker in work.workers if worker.reason), "")
@@ -102,10 +98,10 @@ def named_call(text: str) -> str:
 
 def _allowed(usual: float | None, timeout: float, *, blocks: bool) -> float:
     """Return the seconds after which a call has stalled."""
-    if usual is not None:
-        return max(FACTOR * usual, BLOCKING if blocks else ALONE)
     if timeout:
         return timeout + BLOCKING
+    if usual is not None:
+        return max(FACTOR * usual, BLOCKING if blocks else ALONE)
     return UNKNOWN if blocks else inf
 
 
@@ -116,12 +112,21 @@ def _usual_text(usual: float | None) -> str:
 
 
 def _timeout(processor: Processor, call: LongCall) -> float:
+    """Return the time limit of a call; a record, or a worker of the previous release, reports none."""
+    socket = socket_of(processor, call)
+    declared = (
+        processor.spec.timeout if socket is None or socket.timeout is None else socket.timeout
+    )
+    return max(declared, call.timeout)
+
+
+def socket_of(processor: Processor, call: LongCall) -> SocketSpec | None:
+    """Return the socket of a call; None if it was removed or renamed."""
     name = call.socket.partition(".")[2]
-    own = next((socket.timeout for socket in processor.spec.sockets if socket.name == name), None)
-    return processor.spec.timeout if own is None else own
+    return next((socket for socket in processor.spec.sockets if socket.name == name), None)
 
 
-def _pause(processor: Processor) -> float:
+def longest_pause(processor: Processor) -> float:
     """Return the seconds for which rate limits and batches may delay all calls."""
     sockets = processor.spec.sockets
     limits = (socket.limit.rate for socket in sockets if socket.limit)
@@ -131,17 +136,7 @@ def _pause(processor: Processor) -> float:
     return max(gaps, default=0.0) + max(waits, default=0.0)
 
 
-def in_cycles(ways: Collection[tuple[T, T]]) -> set[T]:
-    """Return the nodes from which ways lead into a cycle, and which a way from a cycle reaches.
-
-    >>> sorted(in_cycles([(0, 1), (1, 2), (2, 1), (2, 3)]))
-    [1, 2]
-    """
-    inner = {source for source, _ in ways} & {target for _, target in ways}
-    kept = [way for way in ways if inner.issuperset(way)]
-    return inner if len(kept) == len(ways) else in_cycles(kept)
-
-
 def is_excused(worker: Worker) -> bool:
-    """Return whether a worker waits for another processor, or is busy and too old to name its calls."""
-    return worker.call_report.waits_for_queue if worker.call_report else worker.busy > 0
+    """Return whether a worker only waits for a full queue, or is busy and has not named its calls."""
+    report = worker.call_report
+    return report.waits_for_queue and not report.long_calls if report else worker.busy > 0

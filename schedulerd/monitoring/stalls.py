@@ -1,11 +1,11 @@
-"""Measures for how long the work of each processor has not moved; `planning/stalls.py` judges it."""
+"""Measures for how long the work of each processor has not moved; `planning/stalls.py` and `queue_waits.py` judge it."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
-from functools import partial
+from functools import cache, partial
 from math import inf
 from typing import NamedTuple
 
@@ -19,18 +19,19 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
-from flowctl.planning import findings
+from flowctl.planning import findings, queue_waits
 from flowctl.planning.alert_rules import NO_PROGRESS
 from flowctl.planning.alerts import Subject
+from flowctl.planning.queue_waits import QueueConsumer
 from flowctl.planning.stalls import (
     BLOCKING,
     REPORTING,
     DueWork,
     Stall,
     find_stall,
-    in_cycles,
     is_excused,
     long_calls,
+    socket_of,
 )
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
@@ -61,35 +62,39 @@ class StallMeter:
         self._control = control
         self._looks: dict[Key, _Look] = {}
         self._measured_at = -inf
-        self._longest: dict[tuple[str, str], float | None] = {}
-        """By network and socket."""
+        self._longest: dict[tuple[str, int], float | None] = {}
+        """By the queue of a socket and the size of a batch."""
         self._longest_at = -inf
 
     def read(
         self, seen: Snapshot, active: Iterable[Alert], now: datetime
     ) -> dict[Subject, tuple[float | None, str]]:
         """Return the seconds and the text of the stall of each processor; 0 without one, None if unknown."""
-        found: dict[Subject, tuple[float | None, str]] = {
-            _subject(processor): (None if seen.blocked else 0.0, "")
-            for processor in seen.fleet.processors
-        }
         if seen.blocked:
-            return found
+            return {_subject(_key(processor)): (None, "") for processor in seen.fleet.processors}
+        of_calls = self._call_stalls(seen, active, now)
+        stalls = dict.fromkeys(map(_key, seen.fleet.processors), Stall(0.0, ""))
+        stalls |= dict(_queue_stalls(seen, of_calls, now)) | of_calls
+        return {_subject(key): (stall.seconds, stall.text) for key, stall in stalls.items()}
+
+    def _call_stalls(
+        self, seen: Snapshot, active: Iterable[Alert], now: datetime
+    ) -> dict[Key, Stall]:
         moment = self._control.clock.monotonic()
         before = self._looks if moment - self._measured_at < _LONGEST_GAP else {}
         stalled = _stalled_for(active, now)
-        looks = {}
+        looks, stalls = {}, {}
         for work in self._due_work(seen):
-            key = work.processor.network, work.processor.name
+            key = _key(work.processor)
             still = 0.0
             if work.waiting or work.limited:
                 looks[key] = _look(work, before.get(key), moment, stalled.get(key, 0.0))
                 still = moment - looks[key].moved_at
             if stall := self._find_stall(replace(work, still=still), now):
-                found[_subject(work.processor)] = stall.seconds, stall.text
+                stalls[key] = stall
         self._looks = looks
         self._measured_at = moment
-        return found
+        return stalls
 
     def _find_stall(self, work: DueWork, now: datetime) -> Stall | None:
         network = work.processor.network
@@ -99,7 +104,7 @@ class StallMeter:
             network = call.network
             recorded = LongCall(id=call.id, socket=call.socket, since=call.started_at)
             work = replace(work, recorded=[recorded])
-        return find_stall(work, partial(self._longest_call, network), now)
+        return find_stall(work, partial(self._longest_call, work.processor, network), now)
 
     def _oldest_running(self, processor: Processor) -> Call | None:
         running = CallFilter(
@@ -111,9 +116,8 @@ class StallMeter:
     def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
         """Yield the work of the processors that have some, and should do it."""
         workers, depths = _reporting_workers(seen), _depths(seen)
-        in_full_cycle = _full_cycles(seen, workers)
         for processor in seen.fleet.processors:
-            key = processor.network, processor.name
+            key = _key(processor)
             has_calls = bool(long_calls(workers[key]))
             if not (has_calls or depths[key]) or any(findings.requests(processor)):
                 continue
@@ -128,7 +132,6 @@ class StallMeter:
                 waiting=_count_waiting(processor, workers[key], depths[key])
                 + held[HoldReason.FAIR],
                 limited=held[HoldReason.LIMIT],
-                is_in_full_cycle=key in in_full_cycle,
             )
 
     def _held_calls(self, seen: Snapshot, key: Key) -> Counter[str]:
@@ -144,26 +147,34 @@ class StallMeter:
             held[wait.reason] += wait.count
         return held
 
-    def _longest_call(self, network: str, call: LongCall) -> float | None:
+    def _longest_call(self, processor: Processor, network: str, call: LongCall) -> float | None:
         moment = self._control.clock.monotonic()
         if moment - self._longest_at >= _KEPT:
             self._longest.clear()
             self._longest_at = moment
-        key = network, call.socket
+        socket = socket_of(processor, call)
+        batch_size = call.batch_size or (socket.batch.size if socket and socket.batch else 0)
+        key = f"{network}.{call.socket}", batch_size
         if key not in self._longest:
-            self._longest[key] = self._read_longest(f"{network}.{call.socket}")
+            self._longest[key] = self._read_longest(*key)
         return self._longest[key]
 
-    def _read_longest(self, name: str) -> float | None:
-        """Return the seconds of the longest successful call of a socket, also under its former names."""
+    def _read_longest(self, name: str, batch_size: int) -> float | None:
+        """Return the seconds of the longest successful call or batch of a socket, also under its former names."""
         store = self._control.store
+        samples = store.call_samples
+        read = partial(samples.longest_batch, size=batch_size) if batch_size else samples.longest
         names = {span.name for span in store.renaming.history().spans(name)}
-        found = (store.call_samples.longest(*own.split(".", 1)) for own in names)
-        return max((seconds for seconds in found if seconds is not None), default=None)
+        durations = (read(*own.split(".", 1)) for own in names)
+        return max((seconds for seconds in durations if seconds is not None), default=None)
 
 
-def _subject(processor: Processor) -> Subject:
-    return "processor", processor.network, processor.name, "stalled"
+def _key(processor: Processor) -> Key:
+    return processor.network, processor.name
+
+
+def _subject(key: Key) -> Subject:
+    return "processor", *key, "stalled"
 
 
 def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -> _Look:
@@ -178,21 +189,34 @@ def _look(work: DueWork, before: _Look | None, now: float, stalled_for: float) -
         return _Look(ended, calls, now - stalled_for)
     # Messages also leave without a call, for joins and approvals.
     is_draining = calls < before.calls and not long_calls(work.workers)
-    has_excuse = any(map(is_excused, work.workers)) and not work.is_in_full_cycle
+    has_excuse = any(map(is_excused, work.workers))
     has_moved = ended - before.ended or is_draining or has_excuse
     return _Look(ended, calls, now if has_moved else before.moved_at)
 
 
-def _full_cycles(seen: Snapshot, workers: Mapping[Key, Sequence[Worker]]) -> set[Key]:
-    """Return the processors that wait for full queues of each other."""
-    waiting = {key for key, own in workers.items() if any(map(is_excused, own))}
-    ways = []
-    for plug in seen.model.plugs if waiting else ():
-        source = plug.network, plug.spec.source.partition(".")[0]
-        target = seen.model.consumers.get(plug.queue)
-        if target and plug.spec.queue.max_length and {source, target} <= waiting:
-            ways.append((source, target))
-    return in_cycles(ways)
+def _queue_stalls(
+    seen: Snapshot, stalled: Collection[Key], now: datetime
+) -> Iterator[tuple[Key, Stall]]:
+    """Yield the processors that wait for queues whose consumers do not move."""
+    workers = _reporting_workers(seen)
+    processors = {_key(processor): processor for processor in seen.fleet.processors}
+
+    @cache
+    def consumer_of(queue: str) -> QueueConsumer | None:
+        key = seen.model.consumers.get(queue)
+        if key is None or key not in processors:
+            return None
+        targets = (plug.spec.target for plug in seen.model.plugs if plug.queue == queue)
+        return QueueConsumer(
+            processor=processors[key],
+            socket=next(targets, queue.partition(".")[2]),
+            workers=workers[key],
+            is_stalled=key in stalled,
+        )
+
+    for key, processor in processors.items():
+        if stall := queue_waits.find_stall(processor, workers[key], consumer_of, now):
+            yield key, stall
 
 
 def _stalled_for(active: Iterable[Alert], now: datetime) -> dict[Key, float]:

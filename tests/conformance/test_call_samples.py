@@ -73,3 +73,12 @@ def test_the_longest_call_is_a_successful_one_of_the_same_socket(calls: Store) -
     )
     found = [calls.call_samples.longest("shop", f"parse.{own}") for own in ("other", "rows", "new")]
     assert found == [70.0, 0.0, None]
+
+
+def test_the_longest_batch_is_not_the_share_of_one_call(calls: Store) -> None:
+    ended = NOON + timedelta(seconds=80)
+    share = finished_commit("a", socket="parse.batch", duration=4.0, finished_at=ended)
+    calls.traffic.recorder.commit([share])
+    longest = calls.call_samples.longest_batch
+    assert [longest("shop", "parse.batch", size) for size in (1, 20, 30)] == [80.0, 80.0, 120.0]
+    assert longest("shop", "parse.new", 20) is None

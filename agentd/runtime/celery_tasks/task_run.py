@@ -24,8 +24,9 @@ from .. import greenlets
 from ..call_threads import frame_of, own_thread, raise_in
 from ..console import flush
 from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
-from ..interrupts import GRACE, CallCancelled
+from ..interrupts import GRACE, CallCancelled, interrupts
 from ..outcome_frames import send_outcome
+from ..running_call import own_call
 from ..values import Fault, Outcome, encode
 from ..wire import INTERRUPTED
 from .alarms import alarms, in_real_thread
@@ -155,7 +156,9 @@ class TaskRun:
         cancellations: list[Callable[[], None]] = []
         # Code in C that keeps the interpreter lock also stops the alarms.
         has_backstop = hard and self._owner.may_exit and not self._call["wire"].has_reader
+        reported = own_call() or interrupts
         try:
+            reported.time_limit = hard or soft
             if soft:
                 cancellations.append(self._set_soft_limit(soft))
             if hard:
@@ -169,6 +172,7 @@ class TaskRun:
                 with self._lock:
                     self._thread, self.error = 0, None
             finally:  # the soft limit can still be raised above
+                reported.time_limit = 0.0
                 for cancel in cancellations:
                     cancel()
                 if has_backstop:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-import signal
 from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from agentd.execution.frames import Frame, Kind
+from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
@@ -54,6 +54,8 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
         item.emitted.take(_emission(item, frame, clock))
     elif frame.kind is Kind.BLOCKED:
         item.line = item.mask.hide(_clean(frame.head.get("place")))[:_LINE]
+        limit = frame.head.get("limit")
+        item.own_timeout = float(limit) if isinstance(limit, int | float) else 0.0
     elif frame.kind is Kind.DONE:
         return from_done_frame(item, frame, clock)
     elif frame.kind is Kind.FAILED:
@@ -94,8 +96,7 @@ def _add_sends(outcome: CallEnd, head: dict[str, Any]) -> None:
 def from_crash(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
     """Return the outcome of a call whose executor ended with exit status `status`."""
     if status < 0:
-        name = signal.Signals(-status).name if -status in set(signal.Signals) else str(-status)
-        message = f"the executor was ended by {name}"
+        message = f"the executor was ended by {describe_signal(-status)}"
     else:
         message = f"the executor exited with {status} during the call"
     return _failure_outcome(item, Failure(type="killed", message=message), clock)

@@ -30,6 +30,7 @@ MOST_READ = 100_000
 _PROBES = 2_000
 """Rows in one statement."""
 _LATEST = 10_000
+_MICROS = 1e6
 _IS_LONG = "duration > 10 AND status = 'finished'"
 """The condition of the index `call_long`."""
 _NAMES = tuple(name for name in SampledCall.__struct_fields__ if name != "input")
@@ -55,6 +56,28 @@ class CallSamples(Repository):
         is_short = (latest.c.network == network) & (latest.c.socket == socket)
         short = latest.select_from(SQL("1")).where(is_short, latest.c.status == "finished")
         return 0.0 if self.database.rows(short.limit(1)) else None
+
+    @reading
+    def longest_batch(self, network: str, socket: str, size: int) -> float | None:
+        """Return the seconds of the longest of the latest successful batches of a socket; None without any.
+
+        If all were smaller than `size`, the time grows in proportion. A record has only its share as `duration`.
+        """
+        micros = (CallRow.finished_at - CallRow.started_at).alias("micros")
+        latest = CallRow.select(
+            CallRow.network, CallRow.socket, CallRow.status, CallRow.duration, micros
+        ).where(CallRow.processor == socket.partition(".")[0])  # fmt: skip
+        latest = latest.order_by(CallRow.at.desc()).limit(MOST_READ)
+        own = latest.select_from(
+            fn.MAX(latest.c.micros), fn.MAX(latest.c.micros / latest.c.duration)
+        ).where(
+            latest.c.network == network, latest.c.socket == socket,
+            latest.c.status == "finished", latest.c.duration > 0,
+        )  # fmt: skip
+        longest, largest = self.database.rows(own)[0]
+        if longest is None:
+            return None
+        return float(longest) / _MICROS * max(1.0, size / max(1, round(largest / _MICROS)))
 
     def draw(self, which: CallFilter, size: int, exception: str = "") -> CallSample:
         """Return up to `size` of the calls that match a filter and raised an exception, in random order.

@@ -181,7 +181,7 @@ def test_killed_worker_restarts_with_the_existing_build() -> None:
     play = Playbook(jitter=0.0)
     play.runs(make_assignment())
     assert play.exits(PARSE, -9) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
-    assert play.reasons[PARSE] == "worker ended by SIGKILL"
+    assert play.reasons[PARSE].startswith("worker ended by SIGKILL, usually because the host")
     play.spawns(PARSE)
     assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
     assert play.machine.restarts == 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
@@ -11,11 +11,11 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
-from flowctl.model.cluster.fleet import CallReport, LongCall
+from flowctl.model.cluster.fleet import CallReport, LongCall, QueueWait
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
-from flowctl.model.networks.flow import PlugSpec, QueueLimits, SocketSpec
-from flowctl.model.networks.limits import PartitionLimit, Rate
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.limits import Batch, PartitionLimit, Rate
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
 from flowctl.services.maintenance import doctor
@@ -142,6 +142,8 @@ def test_a_hung_call_is_named_in_the_same_words_everywhere(open_site: Open) -> N
         (400, 5, 0, 1200),
         (None, 5, 0, 600),
         (None, 5, 1200, 1260),
+        (0.2, 5, 1200, 1260),
+        (0.2, 0, 1200, 1260),
         (None, 0, 0, None),
     ],
 )
@@ -322,16 +324,98 @@ def test_a_hung_call_of_a_former_worker_is_found_by_its_record(open_site):
     assert f"call {CALL[:12]} of parse.rows has been running" in sentence
 
 
-def test_a_cycle_of_full_queues_is_a_stall(open_site: Open) -> None:
-    site = open_site()
-    spec = site.control.store.flows.spec("shop")
-    cycle = PlugSpec(
-        source="parse.rows", target="parse.rows", allow_cycle=True, queue=QueueLimits(max_length=2)
+TWO_TASKS = tuple(SocketSpec(name=name, task="rows") for name in ("rows", "price"))
+PRICE = "shop.parse.price"
+
+
+def let_wait(site: Site, senders: dict[str, str], *calls: LongCall) -> Callable[[int], None]:
+    """Let sockets wait for queues from now on, while calls of other tasks end."""
+    now = site.control.clock.now()
+    waits = tuple(
+        QueueWait(queue=queue, sockets=(socket,), since=now) for socket, queue in senders.items()
     )
-    stores.apply(site.control.store, replace(spec, plugs=(cycle,)))
     site.depth = Depth(ready=5)
-    site.report(CallReport(waits_for_queue=True))
-    assert site.seconds_to_alert(600) == 300
+    report = CallReport(waits_for_queue=True, queue_waits=waits, long_calls=calls)
+    return lambda seconds: site.report(replace(report, ended=seconds), busy=len(calls))
+
+
+@pytest.mark.quick
+def test_a_wait_for_the_queue_of_a_paused_task_is_a_problem(open_site: Open) -> None:
+    site = open_site(sockets=TWO_TASKS)
+    report = let_wait(site, {"parse.rows": PRICE})
+    site.control.store.flows.pause_socket("shop", "parse.price", paused=True)
+    assert site.seconds_to_alert(600, report) == 60
+    text = (
+        "shop/parse is stalled: outputs of parse.rows have waited 1m for room in queue"
+        " shop.parse.price: parse.price is paused on request"
+    )
+    assert status.read(site.control).problems == (f"{text}; flowctl resume shop/parse.price",)
+    assert text in [finding.text for finding in why(site.control, "parse")[1]]
+    site.control.store.flows.pause_socket("shop", "parse.price", paused=False)
+    site.monitor.run(site.control.clock.now())
+    assert site.stalls() == []
+
+
+def test_a_wait_for_a_slow_consumer_is_no_stall(open_site: Open) -> None:
+    site = open_site(sockets=TWO_TASKS, timeout=HOUR)
+    slow = LongCall(id=CALL, socket="parse.price", since=site.control.clock.now())
+    report = let_wait(site, {"parse.rows": PRICE, "parse.price": QUEUE}, slow)
+    assert site.seconds_to_alert(1200, report) is None
+
+
+@pytest.mark.parametrize(
+    ("senders", "cause"),
+    [
+        ({"parse.rows": QUEUE}, "its consumer waits for room in the same queue"),
+        (
+            {"parse.rows": PRICE, "parse.price": QUEUE},
+            f"the consumers of {PRICE} and {QUEUE} wait for each other",
+        ),
+    ],
+)
+def test_a_cycle_of_full_queues_is_a_stall_also_without_plugs(
+    open_site: Open, senders: dict[str, str], cause: str
+) -> None:
+    site = open_site(sockets=TWO_TASKS)
+    assert site.seconds_to_alert(600, let_wait(site, senders)) == 60
+    assert f"deadlock, {cause}; raise or remove the `max_length`" in site.stalls()[0]
+
+
+def test_a_stream_that_keeps_the_executor_from_its_consumer_is_a_stall(open_site: Open) -> None:
+    site = open_site(sockets=TWO_TASKS, timeout=HOUR)
+    stream = LongCall(id=CALL, socket="parse.rows", since=site.control.clock.now(), is_stream=True)
+    assert site.seconds_to_alert(600, let_wait(site, {"parse.rows": PRICE}, stream)) == 60
+    assert "deadlock" in site.stalls()[0]
+
+
+def test_a_wait_for_a_queue_does_not_excuse_a_hung_call(open_site: Open) -> None:
+    site = open_site(sockets=TWO_TASKS)
+    site.has_run(0.2)
+    hung = LongCall(id=CALL, socket="parse.rows", since=site.control.clock.now())
+    let_wait(site, {"parse.price": QUEUE}, hung)(0)
+    assert site.seconds_to_alert(600) == 60
+    assert f"call {CALL[:12]}" in site.stalls()[0]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(("size", "expected"), [(5, 240), (20, 240), (40, 480)])
+def test_a_batch_is_judged_by_whole_batches(open_site: Open, size: int, expected: int) -> None:
+    site = open_site(sockets=(SocketSpec(name="rows", task="rows", batch=Batch(size=40)),))
+    ended = stores.NOON + timedelta(seconds=80)
+    one_of_twenty = stores.finished_commit("a", duration=4.0, finished_at=ended)
+    site.control.store.traffic.recorder.commit([one_of_twenty])
+    site.run_call(batch_size=size)
+    site.depth = Depth(ready=50, unacked=size)
+    assert site.seconds_to_alert(HOUR) == expected
+
+
+def test_a_call_may_use_the_time_limit_that_its_worker_reports(open_site: Open) -> None:
+    site = open_site()
+    site.has_run(0.2)
+    site.run_call(timeout=600)
+    site.depth = Depth(ready=5, unacked=1)
+    assert site.seconds_to_alert(HOUR) == 660
+    assert "its limit is 10m" in site.stalls()[0]
 
 
 def test_the_rate_of_a_limit_may_delay_queued_calls(open_site: Open) -> None:

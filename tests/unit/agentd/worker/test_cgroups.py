@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.executors import cgroups
 from tests import executor_harness
 from tests.flows import item, route
@@ -42,7 +43,7 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     ("events", "kind", "message"),
     [
         (OWN_LIMIT, "MemoryError", LIMIT),
-        (WHOLE_HOST, "killed", "the executor was ended by SIGKILL"),
+        (WHOLE_HOST, "killed", f"the executor was ended by {describe_signal(signal.SIGKILL)}"),
     ],
 )
 def test_call_reports_why_the_kernel_killed_its_executor(

@@ -72,7 +72,7 @@ def test_printed_output_is_recorded_and_logged(
 
 @pytest.mark.parametrize(
     ("status", "words"),
-    [(-signal.SIGSEGV, "SIGSEGV"), (-signal.SIGKILL, "SIGKILL"), (3, "exited with 3")],
+    [(-signal.SIGSEGV, "SIGSEGV"), (-signal.SIGKILL, "out of memory"), (3, "exited with 3")],
 )
 def test_crash_reports_how_the_executor_exited(status: int, words: str) -> None:
     found = from_crash(item(route()), status, CLOCK)
