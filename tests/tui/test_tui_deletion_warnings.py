@@ -1,0 +1,18 @@
+"""The confirmation of a deletion shows what `undo` does not restore."""
+
+from __future__ import annotations
+
+from flowctl.services.access import secret_values
+from tests.screen import Home, Screen
+
+
+def test_the_secrets_of_a_network_are_named_before_it_is_deleted(home: Home) -> None:
+    secret_values.set_value(home.control, "shop/token", "a long secret")
+
+    async def play(screen: Screen) -> None:
+        await screen.press("2")
+        await screen.until_shows("1 network")
+        await screen.press("D")
+        await screen.until_shows("does not restore the secrets of shop: token")
+
+    home.play(play, size=(80, 24))
