@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import types
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -26,6 +26,7 @@ from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
 from agentd.host import lasting_folders
 from agentd.local.contained import ContainedCode
+from agentd.local.ignored_settings import ignored_settings
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
 from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
 from agentd.machine.inputs import BuiltEnvironment
@@ -35,10 +36,11 @@ from agentd.runtime.console import Console, flush
 from agentd.runtime.functions import Python
 from agentd.runtime.interrupts import GRACE, CallCancelled, interrupts, timeout_error
 from agentd.runtime.programs import Command
-from agentd.runtime.wire import Wire
+from agentd.runtime.wire import AT_ONCE, Wire
 from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.collected_sends import with_discarded
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.commit.requests import CallRequest, Serving, serve
+from agentd.worker.commit.requests import CallRequest, Serving, request_of, serve
 from agentd.worker.executors.executor import call_head
 from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of, value_folder
 from agentd.worker.executors.interruption import Interruption
@@ -55,7 +57,7 @@ from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
-from flowctl.services.control import Control, current_user
+from flowctl.services.control import Control
 from flowctl.services.local.imported_code import is_imported
 
 NAME = "local"
@@ -74,7 +76,7 @@ class RecordingWire(Wire):
     def request(self, _call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
         """Answer a request at once."""
         response: dict[str, object] = {}
-        self._serve(CallRequest(self._item, kind, json.loads(json.dumps(head)), response.update))
+        self._serve(request_of(self._item, kind, json.loads(json.dumps(head)), response.update))
         if "error" in response:
             raise RuntimeError(response["error"])
         return response["answer"]
@@ -132,10 +134,14 @@ class ProcessorRunner:
     control: Control
     values: ValueFolder
     tasks: tuple[Task, ...] = ()
+    ignored: Sequence[str] = ()
+    """A sentence for each of its settings that does not apply here."""
     post_mortem: bool = False
     screen: PassthroughConsole = field(default_factory=PassthroughConsole)
     end: float = inf
     """When the run must end, in monotonic seconds of the system."""
+    collects_all: bool = False
+    """Whether also the sends of `on_commit` wait for the outcome, where a comparison reads them."""
     publish: Callable[[list[Outgoing]], None] = field(init=False)
     """Queues what a running call has sent."""
 
@@ -155,7 +161,11 @@ class ProcessorRunner:
         return outcome
 
     def _serve(self, request: CallRequest) -> None:
-        serve(Serving(self.control, self.publish), [request])
+        if self.collects_all and request.kind == AT_ONCE:
+            request.answer({"error": "a comparison sends nothing"})
+            return
+        self.values.store(request.value_ids())
+        serve(Serving(self.control, self.publish, self.assignment), [request])
 
     def _execute(self, item: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
@@ -205,7 +215,9 @@ class ProcessorRunner:
         for frame in frames:
             if frame.kind is Kind.INTERRUPTED:
                 interruption.traceback = frame.head["traceback"]
-            elif frame.kind in (Kind.EMIT, Kind.YIELD):
+            elif frame.kind in (Kind.DONE, Kind.FAILED):
+                item.collected = with_discarded(item.collected, frame)
+            elif frame.kind in (Kind.EMIT, Kind.YIELD, Kind.COLLECTED):
                 handle_frame(item, frame, self.control.clock)
         return interruption.outcome()
 
@@ -270,6 +282,7 @@ def load_apart(
         control=control,
         values=value_folder(control, assignment, identity),
         tasks=code.tasks,
+        collects_all=True,
     )
 
 
@@ -317,8 +330,6 @@ def _runner(
     identity = _identity(control, assignment, environment)
     spec = assignment.processor.spec
     scratch_of(identity).mkdir(exist_ok=True)
-    if spec.run_as and spec.run_as != current_user().partition("@")[0]:
-        sys.stderr.write(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}\n")
     context = None if _needs_process(identity) else _context(assignment, identity)
     is_shared = isinstance(switcher, SharedSwitcher)
     if context and is_shared:
@@ -330,6 +341,9 @@ def _runner(
     python = partial(SharedPython, context=context) if is_shared else Python
     with _installed(sending.Refusing(), switcher):
         source, tasks = _load(assignment, identity, control, python)
+    ignored = ignored_settings(assignment, has_executor=isinstance(source, ContainedCode))
+    if not is_shared:  # a test gets warnings
+        sys.stderr.writelines(f"{sentence}\n" for sentence in ignored)
     return ProcessorRunner(
         assignment=assignment,
         triage=_triage(control, assignment, identity),
@@ -339,6 +353,7 @@ def _runner(
         control=control,
         values=value_folder(control, _as_own_user(assignment), identity),
         tasks=tasks,
+        ignored=ignored,
         post_mortem=order.post_mortem,
         screen=RecordingConsole() if order.capture else PassthroughConsole(),
     )

@@ -39,8 +39,8 @@ class SharedFlow:
         self._runners: list[ProcessorRunner] = []
         self.queue = LocalQueue(local, (), order, None if seed is None else DrawnOrder(seed))
 
-    def load(self, network: str) -> None:
-        """Load the code of a network, and run its `on_start` hooks."""
+    def load(self, network: str) -> list[str]:
+        """Load the code of a network, and run its `on_start` hooks; return which settings are ignored."""
         with self._switching():
             order, found = LocalRunOrder(network=network, begin=()), []
             for runner in load_runners(self.control, order, self._switcher):
@@ -49,6 +49,7 @@ class SharedFlow:
                 processor = runner.assignment.processor.name
                 self.control.store.flows.save_tasks(network, processor, runner.tasks)
             self.queue.serve(found)
+        return [sentence for runner in found for sentence in runner.ignored]
 
     def run(self, until: float = inf) -> None:
         """Run the calls that are due until the clock has skipped so many seconds."""

@@ -17,6 +17,7 @@ from typing import Any
 
 from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
+from agentd.runtime.commit_hooks import is_after_commit
 from agentd.runtime.event_loop import EventLoop
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
@@ -70,6 +71,7 @@ class SharedPython(Python):
         if name in self._tasks and not (self._tasks[name].declared or name in self._overrides):
             del self._tasks[name]
         self.errors.pop(call["id"], None)
+        token = is_after_commit.set(False)  # the test may have sent this call from `on_commit`
         try:
             return super().run(wire, call, body)
         except BaseException as error:
@@ -80,6 +82,8 @@ class SharedPython(Python):
                 self.test_outcome = error
             log.warning("%s raised an exception", name, exc_info=error)
             raise
+        finally:
+            is_after_commit.reset(token)
 
 
 class _ByThread:

@@ -20,7 +20,7 @@ from .outputs import Emitter
 from .tasks import MAKE, OFFERED, Output, Task
 from .typed import TypedTask, context_of, dump_result
 from .values import BYTES, Fault, Outcome, encode, parse, read_input
-from .wire import EMIT, FRAME, Wire
+from .wire import COLLECTED, EMIT, FRAME, Wire
 
 _MOST_BYTES = 192 << 20
 """Of all results of a batch; a worker accepts frames of 256 MiB."""
@@ -39,8 +39,8 @@ class _Member(Wire):
         head["wire"], head["values"] = self, batch["values"]
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
-        """Keep a frame; events are sent at once."""
-        if kind == EMIT:
+        """Keep a frame; events and numbers of sends are sent at once."""
+        if kind in (EMIT, COLLECTED):
             named = dict(parse(head), id=self._batch["id"], member=self._index)
             self._batch["wire"].send(kind, encode(named), body)
         else:

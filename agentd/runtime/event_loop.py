@@ -97,11 +97,13 @@ class EventLoop:
         def stop() -> None:
             nonlocal is_readable
             is_readable = True
+            wire.on_buffered = None
             # At once: uvloop would keep a second stop for the next call.
             self.loop.remove_reader(wire.fileno())
             self.loop.stop()
 
         self.loop.add_reader(wire.fileno(), stop)
+        wire.on_buffered = stop
         os.set_blocking(wire.fileno(), True)  # uvloop changes it
         while not is_readable:  # the code may stop the loop, too
             self._run_until_stopped()

@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from . import origins
+from .commit_hooks import follow_commit_hooks
 from .failures import explain
 from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
@@ -47,6 +48,7 @@ class Python:
 
         if not self.is_shared:
             note_changes()
+        follow_commit_hooks()
         self.sends = Sends(setup)
         """The dispatcher that must be installed while calls run."""
         self._overrides: dict[str, str] = setup.get("overrides") or {}
@@ -96,12 +98,11 @@ class Python:
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call, and undo what it did to the state of the process."""
+        call["wire"] = wire  # first: a background thread may send at once
         has_failed, self.sends.running = True, call
         origin = origins.Origin(call["id"])
         token = origins.of_context.set(origin)
         try:
-            if self._loop is not None and "tests" not in call:
-                self.sends.waiting.send_all(self.sends.send)
             if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
                 with monitored(call):
                     outcome = self._complete(self.start(wire, call, body))
@@ -110,7 +111,8 @@ class Python:
             has_failed, outcome.sends = False, call.get("sends")
             return outcome
         finally:
-            self.sends.running = None
+            with self.sends.requesting:
+                self.sends.running = None
             origin.has_ended = True
             origins.of_context.reset(token)
             if self._loop is not None and not self._loop.end_call(has_failed=has_failed):
@@ -120,9 +122,12 @@ class Python:
 
     def run_until_frame(self, wire: Wire) -> None:
         """Between calls: run the event loop of async functions, if there is one, until a frame arrives."""
-        self.sends.waiting.expects_calls = True
         if self._loop is not None:
-            self._loop.run_until_frame(wire)
+            self.sends.idle_wire = wire
+            try:
+                self._loop.run_until_frame(wire)
+            finally:
+                self.sends.idle_wire = None
 
     def reset(self) -> None:
         """Go back to the state in which loading left the process."""
@@ -178,7 +183,6 @@ class Python:
 
     def stop(self) -> None:
         """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
-        self.sends.waiting.expects_calls = False
         while self._started:
             self._started.pop().hooks.stop(self._wait)
         if application := self._application:

@@ -6,7 +6,14 @@ from json.encoder import encode_basestring as _quote
 from typing import Any
 
 from .values import JSON, Outcome, encode
-from .wire import DONE, FAILED, Wire
+from .wire import COLLECTED, DONE, FAILED, Wire
+
+
+def report_collected(call: dict[str, Any], *, is_final: bool) -> None:
+    """Report how many sends of a call wait for its outcome; the worker records them if they are dropped."""
+    call["is_counted"] = True
+    head = {"id": call["id"], "count": len(call["sends"]), "is_final": is_final}
+    call["wire"].send(COLLECTED, encode(head))
 
 
 def send_outcome(
@@ -22,6 +29,9 @@ def send_outcome(
         call.pop("reader").close()
     report = call.get("report")
     if isinstance(outcome, dict):
+        for head in (call, *(member for member, _size in call.get("batch", ()))):
+            if "is_counted" in head:
+                report_collected(head, is_final=True)
         failure = {**outcome, **(report or {}), "id": call["id"], "duration": round(duration, 6)}
         wire.send(FAILED, encode(failure))
         return

@@ -1,22 +1,41 @@
-"""The calls that a function sends: they are collected, and reach the worker with its result."""
+"""The calls that a function sends: they are collected, and reach the worker with its result.
+
+Two kinds leave at once, because no outcome decides on them: those of Django's `on_commit`, and those of
+background tasks between calls.
+"""
 
 from __future__ import annotations
 
 import logging
 import os
 import threading
-from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any, NoReturn
 
 from flowctl.portable.tasks import sending
 
+from .commit_hooks import is_after_commit
 from .origins import may_act_for_running_call
+from .outcome_frames import report_collected
 from .running_call import own_call
-from .values import Fault, Outcome, encode, write_json
+from .values import Fault, Outcome, encode, has_files, write_json
+from .wire import AT_ONCE, Wire
+
+log = logging.getLogger("flowctl")
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
-_READS = ("result", "status", "progress", "done", "call", "trace", "cancel", "stream")
+_READS = (
+    "result",
+    "status",
+    "progress",
+    "done",
+    "call",
+    "trace",
+    "cancel",
+    "stream",
+    "dropped_sends",
+)
 _NO_WAITING = (
     "a task cannot wait for another call or read its state: its sends take effect when it returns. "
     "Call the plain function, or return a composition: other.s(...).then(next_task)"
@@ -35,6 +54,20 @@ class SentCall:
     def __getattr__(self, name: str) -> NoReturn:
         is_of_handle = name in _READS or (name.startswith("a") and name[1:] in _READS)
         raise RuntimeError(_NO_WAITING) if is_of_handle else AttributeError(name)
+
+
+class _Refusal(Exception):
+    """The worker has not accepted a send."""
+
+
+def _refuse_outside_call(request: sending.Request) -> NoReturn:
+    # Background code often catches all errors, or ends without a trace.
+    log.error("%s() was not sent: its code runs outside of a call", request.task.name)
+    sending.refuse_outside_call(request)
+
+
+def _is_power_of_two(number: int) -> bool:
+    return number & (number - 1) == 0
 
 
 def _parent_in(batch: dict[str, Any], request: sending.Request) -> dict[str, Any]:
@@ -59,7 +92,13 @@ class Sends(sending.Dispatcher):
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
         self.django: Any = None
         """What the backend for `django.tasks` uses, if the tasks are those of Django or Celery."""
-        self.waiting = WaitingSends()
+        self.idle_wire: Wire | None = None
+        """Set while the event loop runs between calls."""
+        self.requesting = threading.RLock()
+        """Keeps the running call from ending while a thread reads the wire for an answer."""
+        self._values = setup.get("values")
+        self._counts_sends = bool(setup.get("counts_sends"))
+        """False with a worker of 0.6.0, which does not know the frame."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
@@ -74,47 +113,112 @@ class Sends(sending.Dispatcher):
         return call if call is not None and may_act_for_running_call() else None
 
     def send(self, request: sending.Request) -> SentCall:
-        """Add a message to the outcome of the running call."""
-        from flowctl.portable.tasks.derived_ids import sent_id  # their imports take time
-        from flowctl.portable.tasks.durations import to_delay, to_lifetime
-
+        """Add a message to the outcome of the running call, or send it at once."""
         if (call := self.own_call()) is None:
-            # Background code often catches all errors, or ends without a trace.
-            logging.getLogger("flowctl").error(
-                "%s() was not sent: its code runs outside of a call", request.task.name
-            )
-            sending.refuse_outside_call(request)
-        if request.is_for_join:
-            raise RuntimeError(
-                f"a task cannot answer the join of {request.task.name}(); return the value over a plug"
-            )
-        if "batch" in call:
-            call = _parent_in(call, request)
-        socket, delay = self._socket(request.task), to_delay(request.delay)
-        lifetime = 0.0 if request.expires is None else to_lifetime(request.expires, delay)
-        priority = sending.to_priority(request.priority)
-        written = write_json(request.arguments, call)
-        body, size, key = written.decode(), len(written), request.key
-        if size > LARGEST:
-            raise ValueError(
-                f"{request.task.name}(): the arguments have {size:,} bytes, the limit is "
-                f"{LARGEST >> 20} MiB; store the data elsewhere and send its location"
-            )
+            return self._send_between_calls(request)
+        if is_after_commit.get():
+            try:
+                return self._send_committed(call, request)
+            except _Refusal as refusal:
+                log.warning(
+                    "%s() is sent only if this attempt succeeds, although Django has committed: %s",
+                    request.task.name,
+                    refusal,
+                )
+        return self._collect(_parent_in(call, request) if "batch" in call else call, request)
+
+    def _collect(self, call: dict[str, Any], request: sending.Request) -> SentCall:
+        fields, size = self._fields(call, request)
         with self._lock:
             index = len(call.get("sends", ()))
-            total = call.get("sent_bytes", 0) + size + len(key.encode())
+            total = call.get("sent_bytes", 0) + size + len(request.key.encode())
             if index >= MOST_SENDS or total > MOST_BYTES:
                 raise ValueError(
                     f"one call can send {MOST_SENDS:,} messages with {MOST_BYTES >> 20} MiB in total; "
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
-            sent = socket, key, delay, body, priority, lifetime
             tags = ("", False, request.tags) if request.tags else ()
-            call.setdefault("sends", []).append((*sent, *tags))
+            call.setdefault("sends", []).append((*fields, *tags))
+        # In case the executor is killed; a frame for each send would slow a large fan-out.
+        if self._counts_sends and _is_power_of_two(index + 1):
+            report_collected(call, is_final=False)
+        return self._handle(call["id"], index, fields)
+
+    def _send_committed(self, call: dict[str, Any], request: sending.Request) -> SentCall:
+        """Send for a callback of `on_commit`; in a batch, a send that names no parent starts a run."""
+        parent_id = call["id"]
+        if "batch" in call:
+            parent_id = "" if request.parent is None else _parent_in(call, request)["id"]
+        with nullcontext() if call["wire"].has_reader else self.requesting:
+            if self.own_call() is not call:
+                _refuse_outside_call(request)
+            return self._send_at_once(call, parent_id, request)
+
+    def _send_between_calls(self, request: sending.Request) -> SentCall:
+        """Start a run for a background task of the event loop."""
+        from flowctl.portable.tasks.derived_ids import random_digits  # its imports take time
+
+        is_in_loop = threading.current_thread() is threading.main_thread()
+        if self.idle_wire is None or not is_in_loop or os.getpid() != self._pid:
+            _refuse_outside_call(request)
+        no_call = {"id": random_digits(), "wire": self.idle_wire, "values": self._values}
+        try:
+            return self._send_at_once(no_call, "", request)
+        except _Refusal as refusal:
+            log.error("%s() was not sent: %s", request.task.name, refusal)
+            raise RuntimeError(f"{request.task.name}() was not sent: {refusal}") from None
+
+    def _send_at_once(
+        self, call: dict[str, Any], parent_id: str, request: sending.Request
+    ) -> SentCall:
+        """Pass a message to the worker, which records it whatever happens to this process; raises _Refusal."""
+        from flowctl.portable.tasks.derived_ids import random_digits
+
+        fields, _size = self._fields(call, request)
+        socket, body = fields[0], fields[3]
+        # Not its position: the send at that position of the next attempt is another one.
+        nonce = random_digits()
+        send = (*fields, "", False, request.tags, False, nonce)
+        # One transaction may have thousands of callbacks. When the worker has accepted a send to a
+        # socket, the next ones need no answer, and share the transactions of the worker.
+        accepted = call.setdefault("accepted_sockets", set())
+        waits = socket not in accepted or has_files(body.encode())
+        try:
+            call["wire"].request(call["id"], AT_ONCE, [(parent_id, send)], waits=waits)
+        except RuntimeError as error:
+            raise _Refusal(error) from None
+        accepted.add(socket)
+        return self._handle(parent_id, nonce, fields)
+
+    def _fields(
+        self, call: dict[str, Any], request: sending.Request
+    ) -> tuple[tuple[Any, ...], int]:
+        """Return the first fields of the worker's `Send`, and the bytes of its arguments."""
+        from flowctl.portable.tasks.durations import to_delay, to_lifetime  # its imports take time
+
+        if request.is_for_join:
+            raise RuntimeError(
+                f"a task cannot answer the join of {request.task.name}(); return the value over a plug"
+            )
+        socket, delay = self._socket(request.task), to_delay(request.delay)
+        lifetime = 0.0 if request.expires is None else to_lifetime(request.expires, delay)
+        priority = sending.to_priority(request.priority)
+        body = write_json(request.arguments, call)
+        if len(body) > LARGEST:
+            raise ValueError(
+                f"{request.task.name}(): the arguments have {len(body):,} bytes, the limit is "
+                f"{LARGEST >> 20} MiB; store the data elsewhere and send its location"
+            )
+        return (socket, request.key, delay, body.decode(), priority, lifetime), len(body)
+
+    def _handle(self, parent_id: str, position: int | str, fields: tuple[Any, ...]) -> SentCall:
+        from flowctl.portable.tasks.derived_ids import sent_id
+
+        socket, key = fields[:2]
         queue = f"{self._place['network']}.{socket}"
         scope = self._key_scopes.get(socket, queue) if key else queue
-        return SentCall(sent_id(call["id"], index, scope, key))
+        return SentCall(sent_id(parent_id, position, scope, key))
 
     def compose(self, composition: Any, call: dict[str, Any]) -> Outcome:
         """Return the outcome of a call whose function has returned a `Composition`."""
@@ -136,12 +240,6 @@ class Sends(sending.Dispatcher):
         if len(body := encode(described).encode()) > MOST_BYTES:
             raise Fault("TooLarge", f"the composition has more than {MOST_BYTES >> 20} MiB")
         return Outcome(COMPOSITION, body)
-
-    async def asend(self, request: sending.Request) -> Any:
-        """Do the same as `send`; between calls, wait for the next one."""
-        if self.running is None and os.getpid() == self._pid and self.waiting.may_wait():
-            return await self.waiting.wait(request)
-        return self.send(request)
 
     def call(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""
@@ -182,55 +280,3 @@ class Sends(sending.Dispatcher):
         if prefix and declared and place["processor"].endswith(f"-{declared}"):
             prefix = place["processor"][: -len(declared)]  # longer in the copy of a copy
         return f"{prefix}{task.socket}"
-
-
-class WaitingSends:
-    """The `asend` of background tasks between calls: a message needs a call, so it waits for the next one."""
-
-    def __init__(self) -> None:
-        self.expects_calls = False
-        """Whether a next call may come; a hook that waited for one would never end."""
-        self._requests: dict[Any, sending.Request] = {}
-        """By the future that their sender awaits."""
-        self._is_reported = False
-
-    def may_wait(self) -> bool:
-        """Return whether this coroutine is a background task in the loop of the executor."""
-        import asyncio  # it takes time to load
-
-        if not self.expects_calls or threading.current_thread() is not threading.main_thread():
-            return False
-        cancelling = getattr(asyncio.current_task(), "cancelling", None)  # from Python 3.11 on
-        return not (cancelling and cancelling())
-
-    async def wait(self, request: sending.Request) -> Any:
-        """Return the handle of a message when a call has taken it."""
-        import asyncio
-
-        if not self._is_reported:
-            self._is_reported = True
-            logging.getLogger("flowctl").warning(
-                "%s.asend() of a background task waits for the next call of this executor, "
-                "and is sent only if that succeeds",
-                request.task.name,
-            )
-        future = asyncio.get_running_loop().create_future()
-        self._requests[future] = request
-        try:
-            return await future
-        finally:
-            if self._requests.pop(future, None):
-                logging.getLogger("flowctl").error(
-                    "%s() was not sent: its background task was cancelled before the next call",
-                    request.task.name,
-                )
-
-    def send_all(self, send: Callable[[sending.Request], Any]) -> None:
-        """Send for the waiting tasks, which do not run during a plain function."""
-        for future in list(self._requests):
-            if future.cancelled():
-                continue
-            try:
-                future.set_result(send(self._requests.pop(future)))
-            except Exception as error:
-                future.set_exception(error)

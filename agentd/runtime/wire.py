@@ -16,8 +16,11 @@ from .values import encode, scan
 SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
 CREDIT = 8
 READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
+COLLECTED = 18
 INTERRUPT, BLOCKED = 30, 31
 REQUEST = 40
+AT_ONCE = "send at once"
+"""The kind of the request for sends that do not wait for an outcome."""
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""
@@ -33,6 +36,8 @@ class Wire:
     """Whether frames are received while calls run."""
     wait_for_data: Callable[[int], None] | None = None
     """Set if a read must not block the thread."""
+    on_buffered: Callable[[], None] | None = None
+    """Called when a request has read a part of another frame, which no `select` reports any more."""
 
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
         self._socket, self._permits = connection, permits
@@ -68,6 +73,8 @@ class Wire:
             answered.wait()
         finally:
             del self._requests[number]
+        if self.on_buffered and self.has_data:
+            self.on_buffered()
         if "error" in response:
             raise RuntimeError(response["error"])
         return response["answer"]

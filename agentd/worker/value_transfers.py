@@ -17,6 +17,7 @@ from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.executor import EndedCall
 from agentd.worker.executors.value_folder import ValueFolder, delete, ids_of
 from agentd.worker.inbox import Inbox
@@ -162,6 +163,22 @@ class ValueTransfers:
         self._streamed |= {(id(call), name) for name in ids}
         store = partial(ValueFolder.store_yielded, stream=call.stream)
         self._after(self._storing.submit(self._persist, store, ids), stored)
+
+    def pass_on_request(self, request: CallRequest, then: Callable[[CallRequest], None]) -> None:
+        """Call `then` when the large values that a request sends are stored; refuse it if that fails."""
+        if not (ids := request.value_ids()):
+            then(request)
+            return
+        transfer = self._storing.submit(self._persist, ValueFolder.store, ids)
+
+        def stored() -> None:
+            self._recent.update(ids)
+            if error := transfer.exception():
+                request.answer({"error": str(error)})
+            else:
+                then(request)
+
+        self._after(transfer, stored)
 
     def _store(self, outcome: CallEnd) -> None:
         try:

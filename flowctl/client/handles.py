@@ -20,6 +20,7 @@ from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
@@ -274,6 +275,11 @@ class Handle(handles.Handle[T_co]):
     def progress(self) -> Any:
         """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None."""
         return events.latest_data(self._session.control, self.id)
+
+    @property
+    def dropped_sends(self) -> list[DroppedSends]:
+        """The sends of its attempts that did not leave, each with `attempt`, `count`, `is_exact` and `reason`."""
+        return events.dropped_sends(self._session.control, self.id)
 
     @property
     def done(self) -> bool:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from os import PathLike
 from typing import Any
 
+from flowctl.client.local_warnings import warn_once
 from flowctl.client.values import payload, value_of
 from flowctl.config.settings import load
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
@@ -83,7 +84,7 @@ def _serve(control: Control, order: LocalRunOrder) -> Ending:
     from agentd.local.shared_flow import SharedFlow
 
     with closing(SharedFlow(control.settings, order)) as flow:
-        flow.load(order.network)
+        warn_once(flow.load(order.network))
         deadline = control.clock.monotonic() + order.seconds
         flow.run()
         if order.seconds and (control.clock.monotonic() >= deadline or flow.queue.ending().is_late):

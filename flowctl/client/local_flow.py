@@ -17,8 +17,9 @@ from msgspec.structs import replace
 
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
-from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
+from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
 from flowctl.client.local import read_one
+from flowctl.client.local_warnings import warn_once, warn_test
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
 from flowctl.client.values import arguments, payload, payload_of, value_of
@@ -38,6 +39,7 @@ from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.app import App, Task
 from flowctl.portable.tasks.approvals import Approval as DeclaredApproval
+from flowctl.portable.tasks.attempts import Retry
 from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.handles import DeclaredTask
 from flowctl.recipe.load.embedding import entry
@@ -91,6 +93,8 @@ class LocalFlow:
         """The recipes whose code has not run yet, by network."""
         self._seen: set[str] = set()
         """The runs whose failures the test knows."""
+        self._inspected: set[str] = set()
+        """The calls whose state the test has read, or that a warning has named."""
 
     def __enter__(self) -> Self:
         from agentd.local.shared_flow import LOCK, SharedFlow
@@ -243,8 +247,12 @@ class LocalFlow:
         return found
 
     def check(self) -> None:
-        """Raise the exception of the first failure that no error plug, `result` or `failures` has received."""
+        """Raise the exception of the first failure that no error plug, `result` or `failures` has received.
+
+        A call that has raised and waits for a retry causes a warning, unless the test has read its state.
+        """
         __tracebackhide__ = True
+        self._warn_of_retries()
         seen = set(self._seen)
         for call in self.failures() if self._networks else ():
             plugs = self._networks[call.network].plugs
@@ -256,6 +264,17 @@ class LocalFlow:
                 raise error
             with self._with_cause():
                 calls.refuse_failed(call)
+
+    def _warn_of_retries(self) -> None:
+        for call in self._calls(CallStatus.RETRYING) if self._networks else ():
+            is_known = call.run_id in self._seen or call.id in self._inspected
+            if is_known or call.failure is None or call.failure.type == Retry.__name__:
+                continue
+            self._inspected.add(call.id)
+            warn_test(
+                f"{call.socket} raised {call.failure.type}: {call.failure.message}, and its retry has not "
+                'run; let it run with local_flow.advance("1h"), or read the status of its handle'
+            )
 
     def _socket(self, task: Task[..., Any] | DeclaredApproval[Any, Any] | str) -> Socket:
         if isinstance(task, str):
@@ -331,13 +350,14 @@ class LocalFlow:
     def _load_code(self) -> None:
         for network, recipe in list(self._unloaded.items()):
             with _unmocked([recipe]):
-                self._flow.load(network)
+                warn_once(self._flow.load(network))
             del self._unloaded[network]
 
     def _wait(self, pending: PendingCall, timeout: float | None) -> None:
         """Move the clock until a call has its outcome."""
 
         def check() -> ConditionState:
+            self._inspected.update(pending.ids)
             ended, state = self._progress(pending)
             if ended and ended.failure:
                 self._seen.add(ended.run_id)
@@ -377,6 +397,16 @@ class _LocalHandle(Handle[Any]):
     def __init__(self, flow: LocalFlow, pending: PendingCall, *converters: Converter) -> None:
         super().__init__(flow._session, pending, None, *converters)
         self._flow = flow
+
+    @property
+    def call(self) -> Call:
+        self._flow._inspected.update(self._pending.ids)
+        return super().call
+
+    def trace(self) -> Trace:
+        trace = super().trace()
+        self._flow._inspected.update(call.id for call in trace)
+        return trace
 
     def result(self, timeout: Duration | None = None) -> Any:
         with self._flow._lock:

@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Call, Event, Result
+from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.findings import Finding
@@ -331,6 +332,7 @@ class CallRecords(Struct, frozen=True):
     events: Sequence[Event]
     tags: Sequence[Tag] = ()
     """Those of its run."""
+    dropped_sends: Sequence[DroppedSends] = ()
 
 
 class RunRow(Struct, frozen=True):

@@ -51,6 +51,18 @@ def test_a_key_is_sent_and_counted_once(store: Store) -> None:
     assert sorted(store.traffic.outbox.unsent_owners(QUEUES.values()).values()) == ["a", "a", "b"]
 
 
+def test_sends_before_the_outcome_count_as_outputs(store: Store) -> None:
+    early = replace(outcome("a", "", "k"), record=False)
+    assert len(store.traffic.outbox.add_sent(early)) == 2
+    assert store.traffic.outbox.add_sent(early) == []
+    last = replace(outcome("a", "k", "other"), may_have_sent=True)
+    for _ in range(2):  # as after a lost answer
+        store.traffic.recorder.commit([last])
+    assert store.traffic.calls.get("a").outputs == 3
+    notes = {event.note for event in store.events.list("call", "a")}
+    assert notes == {"attempt 1: 1 send dropped, because a call with the same key exists"}
+
+
 @pytest.mark.quick
 def test_a_call_that_runs_again_does_not_send_again(store: Store) -> None:
     store.traffic.recorder.commit([outcome("a", ""), outcome("untracked", "", record=False)])

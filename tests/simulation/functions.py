@@ -6,7 +6,9 @@ import json
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from tests.simulation import values
@@ -82,6 +84,16 @@ class Function:
         output = values.result(self._node, arguments)
         self._attempt(context, arguments, [output], batch)
         return output
+
+    def sender(self, context: Any, arguments: Arguments, targets: list[Any]) -> Any:
+        """Send the result to other tasks before the attempt can fail."""
+        output = values.result(self._node, arguments)
+        for target in targets:
+            if not self._node.commits:
+                target.send(output)
+            elif all(attempt.call != context.call_id for attempt in self._ledger.read()):
+                _on_commit(partial(target.send, output))
+        return self.task(context, arguments)
 
     def batch(self, contexts: list[Any], inputs: list[Any]) -> list[Any]:
         results: list[Any] = []
@@ -164,6 +176,14 @@ class Function:
             surroundings.stall()
         if fails:
             raise (StepError if self._node.is_step else DrawnError)(attempt.input)
+
+
+def _on_commit(callback: Callable[[], object]) -> None:
+    """Run a callback as Django does in autocommit mode; a real connection would need settings in this process."""
+    from django.db.backends.base.base import BaseDatabaseWrapper
+
+    connection = SimpleNamespace(in_atomic_block=False, get_autocommit=lambda: True)
+    BaseDatabaseWrapper.on_commit(connection, callback)
 
 
 def given(**arguments: Any) -> Arguments:

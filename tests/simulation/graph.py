@@ -32,6 +32,8 @@ class Node:
     """The number of values that a generator yields before it fails."""
     diverges: bool = False
     """Whether a stream yields other values while it is broken."""
+    commits: bool = False
+    """Whether it sends from Django's `on_commit`, in the first attempt of each call."""
     padding: int = 0
     """Characters that are added to each output."""
     lap: str = ""

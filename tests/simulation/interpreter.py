@@ -98,6 +98,7 @@ class Interpreter:
         self._expected = Expected()
         self._collectors: dict[Any, Collector] = {}
         self._debounced: dict[str, list[Call]] = defaultdict(list)
+        self._committed: list[Call] = []
         self._failed: list[Call] = []
         self._is_repaired = False
         self._open_retry = ""
@@ -202,14 +203,23 @@ class Interpreter:
             self._send(call, "result", arguments["x"])
         elif node.kind == "data":
             self._send(call, "result", values.first_value(values.DATA))
-        elif not self._succeeds(node, arguments):
+        else:
+            self._call_function(call)
+
+    def _call_function(self, call: Call) -> None:
+        node, arguments = call.node, call.arguments
+        if node.commits and all(call is not earlier for earlier in self._committed):
+            self._committed.append(call)
+            self._send(call, "send", _output(node, arguments))
+        if not self._succeeds(node, arguments):
             self._fail(call, "DrawnError")
         elif node.kind in ("gate", "router"):
             passes = node.kind == "router" or values.passes(node, arguments["x"])
             self._send(call, "result" if passes else "reject", arguments["x"])
         else:
             self._send(call, "result", _output(node, arguments))
-            self._send(call, "send", _output(node, arguments))
+            if not node.commits:
+                self._send(call, "send", _output(node, arguments))
 
     def _succeeds(self, node: Node, arguments: Arguments) -> bool:
         """Run a function with all its attempts."""

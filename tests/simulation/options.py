@@ -46,6 +46,7 @@ def add_options(flow: Flow, random: Random) -> None:
         (options.side_backlog, 0.05),
         (options.serial_canvas, 0.1),
         (options.side_retry, 0.05),
+        (options.commits, 0.5),
     ):
         if random.random() < share:
             add()
@@ -93,6 +94,10 @@ class _Options:
             node.keys["retry"] = retry
             node.failures = node.failures or self._failure_table("once")
             node.fails_after = self._random.randint(0, 2)
+
+    def commits(self) -> None:
+        for node in self._flow.nodes.values():
+            node.commits = bool(self._flow.leaving(node.name, "send"))
 
     def divergence(self) -> None:
         for node in self._nodes("generator", share=0.7):

@@ -245,9 +245,7 @@ def _code(flow: Flow, node: Node, layout: Layout) -> list[str]:
         lines += [
             "@app.task(context=True, processor='typed')",
             f"def {name}(context, {parameters}):",
-            f"    result = _{name}.task(context, {arguments})",
-            *(f"    {target}.send(result)" for target in sends),
-            "    return result",
+            f"    return _{name}.sender(context, {arguments}, [{', '.join(sends)}])",
         ]
     else:
         verb = "yield from" if node.kind == "generator" else "return"

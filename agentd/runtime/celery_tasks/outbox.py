@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from flowctl.portable.celery.messages import CELERY
 
+from ..commit_hooks import is_after_commit
 from ..sends import LARGEST, MOST_BYTES, MOST_SENDS
 from ..values import LARGE, encode, write_json
 from ..wire import Wire
@@ -83,8 +84,10 @@ class Outbox:
             self._size += len(body)
             if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
                 self.flush()
+            elif is_after_commit.get():
+                self._try_flush()
             elif self._alarm is None and type(self.call["wire"]) is Wire:  # not in a local run
-                self._alarm = alarms.set(HELD_FOR, self._flush_late)
+                self._alarm = alarms.set(HELD_FOR, self._try_flush)
 
     def flush(self) -> None:
         """Commit the sends now; one that no message can carry waits for the outcome, which stores large values.
@@ -146,7 +149,7 @@ class Outbox:
         self.call["wire"].request(self.call["id"], "send", [self._send(*item) for item in items])
         self._flushed.update(message.task_id for message, _ in items)
 
-    def _flush_late(self) -> None:
+    def _try_flush(self) -> None:
         with suppress(RuntimeError):
             self.flush()
 

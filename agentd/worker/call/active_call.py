@@ -10,6 +10,7 @@ from math import inf
 
 from msgspec import Raw, Struct, field, json, structs
 
+from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
 from agentd.worker.call.routing import CallOutput, CallRoute, running_record
@@ -17,6 +18,7 @@ from agentd.worker.call.streams import Stream
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
@@ -134,6 +136,12 @@ class ActiveCall(Struct):
     """If it has a key and is to be held: the tags that its run gets unless it is a repeat."""
     unread: Sequence[StoredField] = ()
     """The fields of stored values that are being read for its admission."""
+    collected: Collected = NONE_COLLECTED
+    """The sends that wait in its executor for its outcome."""
+    dropped: tuple[DroppedSends, ...] = ()
+    """The sends that were dropped because this attempt had to start again."""
+    has_sent_early: bool = False
+    """Sends of this attempt may have left before its outcome."""
 
     def move(self, state: CallState) -> None:
         """Change its state.
@@ -154,8 +162,15 @@ class ActiveCall(Struct):
         """Move a running call back to READY, to run the same attempt again: another call ended its executor."""
         self.move(CallState.READY)
         self.outputs, self.yielded, self.transcript = None, 0, None
+        for call in self.members or [self]:
+            call.drop_sends("its executor ended, and the attempt started again")
         if self.stream:
             self.stream.restart()
+
+    def drop_sends(self, reason: str) -> None:
+        """Note that the sends which its executor has collected are lost, because its function starts again."""
+        self.dropped += self.collected.dropped(self.message.attempt, reason)
+        self.collected = NONE_COLLECTED
 
     @property
     def may_be_duplicate(self) -> bool:

@@ -16,6 +16,7 @@ from typing import Any
 
 import msgspec
 
+from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected, reason_for_drop
 from agentd.worker.call.failure_hints import with_hint
 from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.sent_calls import (
@@ -89,7 +90,9 @@ class CallEnd(msgspec.Struct):
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
-    """The calls that the function sent; after a failure, only the tasks of Celery report any."""
+    """The calls that the function sent; after a failure, only the tasks of Celery and Django leave."""
+    collected: Collected = NONE_COLLECTED
+    """The sends that its executor has counted; the frame of a failure does not contain them."""
     retry: Send | None = None
     """The next attempt, if the function has sent it, as those of Celery do."""
     is_requeued: bool = False
@@ -184,6 +187,8 @@ def route_outcome(
         finished = _route(route, message, outcome, received_at, jitter)
         if outcome.sends:
             add_sends(finished, route, message, outcome)
+        if outcome.failure:
+            _note_dropped(finished, outcome, left=len(_leaving(outcome)))
         if finished.outgoing and (outcome.failure is None or outcome.sends or outcome.retry):
             for outgoing in finished.outgoing:
                 check_size(outgoing.message)
@@ -194,7 +199,26 @@ def route_outcome(
     else:
         return finished
     outcome.retry, outcome.is_requeued = None, False
-    return _route(route, message, outcome, received_at, jitter)
+    finished = _route(route, message, outcome, received_at, jitter)
+    _note_dropped(finished, outcome, left=0)
+    return finished
+
+
+def _leaving(outcome: CallEnd) -> Sends:
+    """Return the sends that leave with an outcome."""
+    if outcome.failure is None:
+        return outcome.sends
+    return tuple(send for send in outcome.sends if send.task_id)
+
+
+def _note_dropped(finished: Finished, outcome: CallEnd, *, left: int) -> None:
+    """Add the event for the sends of a failed attempt, of which so many have left."""
+    assert outcome.failure is not None
+    is_all_in_frame = any(not send.task_id for send in outcome.sends)
+    others = NONE_COLLECTED if is_all_in_frame else outcome.collected
+    collected = Collected(len(outcome.sends) - left + others.number, others.is_exact)
+    for dropped in collected.dropped(finished.call.attempt, reason_for_drop(outcome.failure)):
+        finished.events += (dropped.event(finished.call, outcome.finished_at),)
 
 
 def _route(
@@ -220,14 +244,15 @@ def _route(
 
 def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
     """Add the calls that the function sent to a commit; raises NoTarget."""
+    sends = _leaving(outcome)
     found = sent_calls(
-        message, outcome.sends, route.network, route.queues, outcome.finished_at, names=route.names
+        message, sends, route.network, route.queues, outcome.finished_at, names=route.names
     )
     finished.sent += tuple(call for call, _ in found)
     finished.outgoing += tuple(outgoing for _, outgoing in found)
-    finished.may_repeat = any(send.task_id for send in outcome.sends)
+    finished.may_repeat = any(send.task_id for send in sends)
     if finished.may_repeat:
-        finished.further_calls = further_calls(outcome.sends, found, route.network)
+        finished.further_calls = further_calls(sends, found, route.network)
     outputs = finished.call.outputs + len(found)
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 

@@ -42,6 +42,8 @@ class Send(Struct, frozen=True, array_like=True):
     tags: tuple[str, ...] = ()
     is_of_django: bool = False
     """It is a task of `django.tasks`."""
+    nonce: str = ""
+    """Replaces its position in the ID of its call, if it does not wait for an outcome."""
 
     def __post_init__(self) -> None:
         if self.tags:
@@ -56,7 +58,7 @@ class NoTarget(InvalidInput):
 
 
 def sent_calls(
-    parent: Message,
+    parent: Message | None,
     sends: Sends,
     network: str,
     queues: Mapping[str, str],
@@ -66,12 +68,14 @@ def sent_calls(
 ) -> list[tuple[Call, Outgoing]]:
     """Return the record and the message of each send; `queues` are those of the network's sockets.
 
-    Queues are never taken from the executor, so that code reaches only its network.
+    Queues are never taken from the executor, so that code reaches only its network. Without a parent,
+    each message starts a run.
 
     Raises:
         NoTarget: the network has no such socket.
     """
     found: dict[CallId, tuple[Call, Outgoing]] = {}
+    parent_id = parent.id if parent else ""
     for index, send in enumerate(sends):
         # Celery and Django choose among the present queues.
         moved = None if send.task_id else names.present.get(send.socket)
@@ -84,19 +88,20 @@ def sent_calls(
         call_id = CallId(
             own_call_id(network, send.task_id)
             if send.task_id
-            else sent_id(parent.id, index, scope, send.key)
+            else sent_id(parent_id, send.nonce or index, scope, send.key)
         )
-        if send.task_id and (send.is_repeat or call_id == parent.id or call_id in found):
+        if send.task_id and (send.is_repeat or call_id == parent_id or call_id in found):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
-        message = parent.child(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
+        make = parent.child if parent else Message.first
+        message = make(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
         if send.key or send.tags:
             message = structs.replace(message, keyed=bool(send.key), tags=send.tags)
-        if send.task_id:  # no priority is inherited, and a task may send itself forever
+        if send.task_id and parent:  # no priority is inherited, and a task may send itself forever
             message = structs.replace(message, priority=send.priority, hops=parent.hops)
         elif send.priority or send.lifetime:
             expires = at + timedelta(seconds=send.lifetime) if send.lifetime else None
             message = structs.replace(
-                message, priority=send.priority or parent.priority, expires=expires
+                message, priority=send.priority or message.priority, expires=expires
             )
         record = call_of(
             message, network=network, socket=socket, status=CallStatus.QUEUED,

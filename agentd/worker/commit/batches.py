@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import random
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from agentd.worker.call.streams import Stream
 from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -27,6 +29,8 @@ from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
+
+log = logging.getLogger(__name__)
 
 
 class Commit(Struct):
@@ -41,7 +45,7 @@ class Commit(Struct):
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
     outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
-    outcome.version = item.version
+    outcome.version, outcome.collected = item.version, item.collected
     # A call may also fail while its outcome is routed.
     outcome.input = given = item.whole_input() if item.parts or item.named else item.input
     if outcome.failure and must_run_again(item, outcome):
@@ -54,6 +58,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
         finished.given = keep(given)
     outcome.emitted = outcome.emitted or item.emitted.give()
     finished.events = (*outcome.emitted, *finished.events)
+    if item.dropped or finished.call.failure:
+        _report_dropped(item, finished, outcome.finished_at)
     if outcome.entries or outcome.failure:
         add_entries(item, finished, outcome)
     if outcome.failure and item.route.processor.spec.source.django:
@@ -62,9 +68,21 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
         finished.entries = [*finished.entries, *inputs]
     commit = _commit(item, finished)
     message = item.message  # a dead letter that is sent again has only its `reason`
-    if item.stream or item.redelivered or message.again or message.reason or message.attempt > 1:
+    may_have_run = item.redelivered or message.again or message.reason or message.attempt > 1
+    if item.stream or may_have_run:
         commit.outcome = outcome
+    # A failed call with outputs would count as handled by an error plug.
+    finished.may_have_sent = bool(item.has_sent_early or may_have_run) and not finished.call.failure
     return commit
+
+
+def _report_dropped(item: ActiveCall, finished: Finished, at: datetime) -> None:
+    """Add the sends that earlier starts of the attempt have dropped; log all, as `track` may exclude the call."""
+    call = finished.call
+    finished.events = (*(sends.event(call, at) for sends in item.dropped), *finished.events)
+    for event in finished.events:
+        if event.action == DROPPED_SENDS:
+            log.warning("call %s of %s, %s", call.id, call.socket, event.note)
 
 
 def unrun_commits(

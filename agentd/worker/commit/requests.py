@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 import msgspec
 
+from agentd.runtime.wire import AT_ONCE
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.sent_calls import NoTarget, Send, target_of
-from agentd.worker.commit.celery_requests import commit_sends, remote_control
+from agentd.worker.call.sent_calls import NoTarget, Send, Sends, target_of
+from agentd.worker.commit.celery_requests import remote_control
+from agentd.worker.commit.early_sends import commit_each, commit_sends
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
 from flowctl.portable.celery.entries import Entry
 from flowctl.portable.formats.references import ids_in
@@ -23,14 +29,46 @@ from flowctl.services.control import Control
 
 
 class CallRequest(NamedTuple):
-    """One request of a call."""
+    """One request of a call, or of code that an executor runs between calls."""
 
-    call: ActiveCall
+    running: ActiveCall | None
     kind: str
     head: Any
     """Unchecked: the user's code can write any frame."""
     answer: Callable[[dict[str, object]], None]
     """Gets `answer` or `error`; must not block."""
+    unrecorded: Sequence[ActiveCall] = ()
+    """Senders to record as running first; else their runs would end with the calls that they send."""
+
+    @property
+    def call(self) -> ActiveCall:
+        """The running call; raises Refused if there is none."""
+        if self.running is None:
+            raise Refused("only a running call can reach the cluster")
+        return self.running
+
+    def value_ids(self) -> list[str]:
+        """Return the large values that must be stored before it is served."""
+        if self.kind != AT_ONCE:
+            return []
+        with suppress(msgspec.ValidationError):  # its handler reports that
+            pairs = decoding.convert(self.head, list[tuple[str, Send]])
+            return [id_ for _, send in pairs for id_ in ids_in(send.arguments.encode())]
+        return []
+
+
+def request_of(
+    running: ActiveCall | None, kind: str, head: Any, answer: Callable[[dict[str, object]], None]
+) -> CallRequest:
+    """Return a request, and note its sends in the call, whose outcome may come before it is served."""
+    if running is None or kind not in ("send", AT_ONCE) or running.has_sent_early:
+        return CallRequest(running, kind, head, answer)
+    running.has_sent_early = True
+    senders = running.members or [running]
+    unrecorded = [call for call in senders if not call.is_recorded]
+    for call in senders:
+        call.has_sent_early = call.is_recorded = True
+    return CallRequest(running, kind, head, answer, unrecorded)
 
 
 class Serving(NamedTuple):
@@ -39,26 +77,44 @@ class Serving(NamedTuple):
     control: Control
     publish: Callable[[list[Outgoing]], None]
     """Publish messages that are in the outbox."""
+    assignment: Assignment | None = None
 
 
 def serve(serving: Serving, requests: list[CallRequest]) -> None:
     """Answer requests in their order, and remove them from the list, so that an outage repeats only the rest."""
     while requests:
-        first, count = requests[0], 1
-        while count < len(requests) and first.kind == requests[count].kind == "write":
-            count += 1  # they share a transaction
-        try:
-            if count > 1:
-                entries = [entry for request in requests[:count] for entry in request.head]
-                first = first._replace(head=entries)
-            response = {"answer": _HANDLERS[first.kind](serving, first)}
-        except Unavailable:
-            raise
-        except (FlowError, msgspec.ValidationError, KeyError, TypeError) as error:
-            response = {"error": str(error)}
-        for request in requests[:count]:
+        together = list(takewhile(partial(_may_share, requests[0]), requests)) or requests[:1]
+        response = _respond(serving, together)
+        if "error" in response and len(together) > 1:  # one must not fail the others
+            together = requests[:1]
+            response = _respond(serving, together)
+        for request in together:
             request.answer(response)
-        del requests[:count]
+        del requests[: len(together)]
+
+
+def _may_share(first: CallRequest, other: CallRequest) -> bool:
+    """Return whether two requests can share a transaction."""
+    if first.kind != other.kind or first.running is None or other.running is None:
+        return False
+    return first.kind == "write" or (first.kind == AT_ONCE and first.running is other.running)
+
+
+def _respond(serving: Serving, requests: list[CallRequest]) -> dict[str, object]:
+    """Return the common response to requests whose heads are joined."""
+    joined = requests[0]
+    try:
+        if joined.unrecorded:
+            now = serving.control.clock.now()
+            records = [call.running_record(now) for call in joined.unrecorded]
+            serving.control.store.traffic.recorder.begin(records)
+        if len(requests) > 1:
+            joined = joined._replace(head=[item for request in requests for item in request.head])
+        return {"answer": _HANDLERS[joined.kind](serving, joined)}
+    except Unavailable:
+        raise
+    except (FlowError, msgspec.ValidationError, KeyError, TypeError) as error:
+        return {"error": str(error)}
 
 
 def _write(serving: Serving, request: CallRequest) -> None:
@@ -135,7 +191,17 @@ def _check(_serving: Serving, request: CallRequest) -> str:
 
 
 def _send(serving: Serving, request: CallRequest) -> None:
-    serving.publish(commit_sends(serving.control, request.call, request.head))
+    sends = decoding.convert(request.head, Sends)
+    serving.publish(
+        commit_sends(serving.control, serving.assignment or request.call.route, request.call, sends)
+    )
+
+
+def _send_at_once(serving: Serving, request: CallRequest) -> None:
+    for outgoing in commit_each(
+        serving.control, serving.assignment or request.call.route, request.running, request.head
+    ):
+        serving.publish(outgoing)
 
 
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
@@ -147,5 +213,6 @@ _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "count": _count,
     "check": _check,
     "send": _send,
+    AT_ONCE: _send_at_once,
     "control": lambda serving, request: remote_control(serving.control, request.call, request.head),
 }

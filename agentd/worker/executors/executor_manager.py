@@ -17,7 +17,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.execution.launch import reap_orphans
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.commit.batches import Commit
-from agentd.worker.commit.requests import CallRequest
+from agentd.worker.commit.requests import request_of
 from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
@@ -277,11 +277,11 @@ class ExecutorManager:
                 self.pool.flush(executor)
 
         calls = [call for call in executor.running_calls() if call.message.id == head.get("id")]
-        if calls and self._callbacks.requested:
-            kind = str(head.get("kind"))
-            self._callbacks.requested(CallRequest(calls[0], kind, head.get("head"), answer))
+        if self._callbacks.requested:
+            running, kind = next(iter(calls), None), str(head.get("kind"))
+            self._callbacks.requested(request_of(running, kind, head.get("head"), answer))
         else:
-            answer({"error": "only a running call can reach the cluster"})
+            answer({"error": "this executor cannot reach the cluster"})
 
     def _report_ended(self, now: float) -> None:
         self.set_pace(self.pace)

@@ -18,6 +18,7 @@ from math import ceil, inf
 from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.collected_sends import with_discarded
 from agentd.worker.call.retries import next_attempt
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors import outcomes
@@ -97,6 +98,7 @@ class ConcurrentExecutor:
             interruption.traceback = self.process.mask.hide(str(frame.head["traceback"]))
             self._set_deadline(interruption, THREAD_SECONDS if frame.head["is_thread"] else GRACE)
         elif interruption and kind in (Kind.DONE, Kind.FAILED):
+            call.collected = with_discarded(call.collected, frame)
             return self._finish(call, interruption.outcome())
         elif interruption and kind is Kind.YIELD:
             pass

@@ -15,6 +15,7 @@ from typing import Any
 from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import CANCEL, DUMP_STACK, GRACE, TIMEOUT
 from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.collected_sends import with_discarded
 from agentd.worker.call.routing import CallEnd, CallRoute
 from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
@@ -107,11 +108,17 @@ class SerialExecutor:
             self.process.log_output(stream, text)
         elif interruption and frame.kind is Kind.INTERRUPTED:
             interruption.traceback = self.process.mask.hide(str(frame.head["traceback"]))
-        elif not calls or (interruption and frame.kind in (Kind.DONE, Kind.FAILED)):
-            pass  # also a function that caught the exception of an interruption has failed
-        elif outcome := outcomes.handle_frame(calls[0], frame, self._clock):
+        elif calls:
+            return self._apply_to_running(calls[0], frame)
+        return None
+
+    def _apply_to_running(self, call: ActiveCall, frame: Frame) -> EndedCall | None:
+        if self.interruption and frame.kind in (Kind.DONE, Kind.FAILED):
+            # Also a function that caught the exception of an interruption has failed.
+            call.collected = with_discarded(call.collected, frame)
+        elif outcome := outcomes.handle_frame(call, frame, self._clock):
             return self._finish(outcome)
-        elif outcome := outcomes.too_many_outputs(calls[0], self._clock):
+        elif outcome := outcomes.too_many_outputs(call, self._clock):
             self._abort(outcome)
         return None
 

@@ -28,6 +28,8 @@ class Finished(Struct, kw_only=True):
     """The records of those in `outgoing` that the function sent; the commit removes repeats from both."""
     may_repeat: bool = False
     """Whether such repeats get new IDs instead, as Celery runs a task as often as it is sent."""
+    may_have_sent: bool = False
+    """Whether sends of this or an earlier attempt may be on record; the commit adds them to its `outputs`."""
     further_calls: tuple[tuple[str, str], ...] = ()
     """The `own_call_id` and the ID of those in `sent` that have got a new ID already."""
     events: tuple[Event, ...] = ()

@@ -45,9 +45,14 @@ def keyed_id(queue: str, key: str) -> str:
     return derived_id("key", queue, key)
 
 
-def sent_id(parent: str, index: int, queue: str, key: str) -> str:
-    """Return the ID of the call number `index` that the function of the call `parent` sends."""
-    return keyed_id(queue, key) if key else descendant_id(parent, "sent", parent, queue, str(index))
+def sent_id(parent: str, position: int | str, queue: str, key: str) -> str:
+    """Return the ID of a call that the function of the call `parent` sends.
+
+    `position` is the number of the send in its attempt, or random digits if no attempt repeats it.
+    """
+    if key:
+        return keyed_id(queue, key)
+    return descendant_id(parent, "sent", parent, queue, str(position))
 
 
 def is_keyed_id(id_: str, parent: str) -> bool:

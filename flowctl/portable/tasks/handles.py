@@ -127,6 +127,11 @@ class Handle(ABC, Generic[T_co]):
 
     @property
     @abstractmethod
+    def dropped_sends(self) -> list[Any]:
+        """The sends of its attempts that did not leave, each with `attempt`, `count`, `is_exact` and `reason`."""
+
+    @property
+    @abstractmethod
     def done(self) -> bool:
         """Whether the call has ended, successfully or not."""
 

@@ -343,6 +343,7 @@ def record_document(records: CallRecords) -> dict[str, Any]:
         document["result"] = body_value(result)
     if given:
         document["input"] = body_value(given)
+    document["dropped_sends"] = builtin(records.dropped_sends)
     return document
 
 
@@ -357,6 +358,8 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     texts = []
     if call.failure:
         texts.append(("Failure", call.failure.traceback or failure_text(call)))
+    if records.dropped_sends:
+        texts.append(("Dropped sends", "\n".join(map(str, records.dropped_sends))))
     if call.output:
         texts.append(("Output", final_text(call.output)))
     if given:

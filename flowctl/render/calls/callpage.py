@@ -33,6 +33,9 @@ def _lines(page: CallRecords) -> Iterator[Line]:
     yield _head(call)
     if call.failure:
         yield from failure_section(failure_text(call), call.failure)
+    if page.dropped_sends:
+        yield from section("Dropped sends")
+        yield from (line("  ", (printable(str(sends)), Tone.WARN)) for sends in page.dropped_sends)
     yield from section("Input")
     yield from _input_lines(page.given, call.status)
     if page.result or not call.failure:

@@ -79,6 +79,12 @@ def _values(
         yield "input", _text(given), Tone.PLAIN
     if call.output:
         yield "output", [printable(row) for row in final_text(call.output).splitlines()], Tone.PLAIN
+    if records.dropped_sends:
+        yield "sends", [printable(str(sends)) for sends in records.dropped_sends], Tone.WARN
+    yield from _outcome(call, result)
+
+
+def _outcome(call: Call, result: Value | None) -> Iterator[tuple[str, list[str], Tone]]:
     if call.fails_with_step:
         yield "failure", [failure_text(call)], Tone.DIM
     elif call.failure:

@@ -178,6 +178,7 @@ def records(control: Control, call: Call) -> CallRecords:
         again=control.store.traffic.calls.replays([call.id]),
         events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
         tags=tags.of_run(control, call.run_id),
+        dropped_sends=events.dropped_sends(control, call.id),
     )
 
 

@@ -27,6 +27,7 @@ from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.local.local import Capture
+from flowctl.services.monitoring import events
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.queues import queues
@@ -108,7 +109,10 @@ def _records(
             call = control.store.traffic.calls.get(listed.id)
             values = queued.payloads(control, call)
             shown = structs.replace(call, parent=listed.parent)
-            records = CallRecords(shown, *values, sent=(), again=(), events=())
+            dropped = events.dropped_sends(control, call.id)
+            records = CallRecords(
+                shown, *values, sent=(), again=(), events=(), dropped_sends=dropped
+            )
         found.append(records)
     return tuple(found)
 

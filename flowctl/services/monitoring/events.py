@@ -10,8 +10,11 @@ from typing import Any
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Event
+from flowctl.model.calls.dropped_sends import DROPPED_SENDS, DroppedSends, read_dropped_sends
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
+
+_MOST_DROPS = 1000
 
 
 class EventQuery(Struct, frozen=True, kw_only=True):
@@ -32,6 +35,14 @@ def latest_data(control: Control, call_id: str) -> Any:
     """Return the last value that a call emitted on the channel `data`; None if there is none."""
     found = control.store.events.list("call", call_id, limit=1, newest=True, action="data")
     return json.loads(found[0].note).get("data") if found else None
+
+
+def dropped_sends(control: Control, call_id: str) -> list[DroppedSends]:
+    """Return the sends that the attempts of a call have dropped, oldest first."""
+    recorded = control.store.events.list(
+        "call", call_id, limit=_MOST_DROPS, newest=True, action=DROPPED_SENDS
+    )
+    return [sends for event in recorded if (sends := read_dropped_sends(event.note))]
 
 
 def after(control: Control, which: EventQuery, last: int, limit: int = 500) -> Sequence[Event]:

@@ -35,7 +35,7 @@ from flowctl.state.calls.call_rows import (
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.places import commit_places
-from flowctl.state.calls.sent_calls import record_sent_calls
+from flowctl.state.calls.sent_calls import add_outputs, count_sent_earlier, record_sent_calls
 from flowctl.state.calls.task_entries import commit_entries
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
@@ -134,6 +134,7 @@ def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -
     for outcome in batch:
         if (
             outcome.sent
+            or outcome.may_have_sent
             or outcome.place
             or outcome.entries
             or outcome.failed_canvas
@@ -199,8 +200,10 @@ def _write_outcomes(
         tracked = {id_: outcome for id_, outcome in tracked.items() if id_ in won}
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
+    sent_earlier = count_sent_earlier(database, new)
     if senders := [outcome for outcome in (*new, *untracked) if outcome.sent]:
         record_sent_calls(database, senders)
+    add_outputs(database, sent_earlier)
     _write_results(database, winners)
     write_events(database, _events(database, new, rows))
     outgoing = [

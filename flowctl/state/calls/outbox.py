@@ -20,7 +20,7 @@ from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
-from flowctl.state.db.rows import select, server_time
+from flowctl.state.db.rows import select, server_time, write_events
 from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
@@ -82,14 +82,19 @@ class Outbox(Repository):
     @idempotent_writing
     def add_sent(self, sender: Finished) -> list[Outgoing]:
         """Record what a running call has sent, and return the messages; not those that it had sent before."""
-        parents = look_up(self.database, _PARENT, [(call.id,) for call in sender.sent])
-        known = {id_ for id_, parent in parents if parent == sender.call.id}
+        parents = {call.id: call.parent for call in sender.sent}
+        # Repeats of keys are recognised by `record_sent_calls`.
+        plain = [(sent.message.id,) for sent in sender.outgoing if not sent.message.keyed]
+        recorded = look_up(self.database, _PARENT, plain)
+        known = {id_ for id_, parent in recorded if parent == parents[id_]}
         new = structs.replace(
             sender,
             sent=tuple(call for call in sender.sent if call.id not in known),
             outgoing=tuple(sent for sent in sender.outgoing if sent.message.id not in known),
         )
         record_sent_calls(self.database, [new])
+        if new.events:
+            write_events(self.database, new.events)
         put(self.database, [(sender.call.id, outgoing) for outgoing in new.outgoing])
         return list(new.outgoing)
 

@@ -5,6 +5,7 @@ So they count in their run at once, and a key that is on record is not sent a se
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -12,6 +13,7 @@ from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
@@ -26,6 +28,8 @@ from flowctl.text.approval_links import hide_links
 from flowctl.text.formatting import first_of
 
 _STATUS = 'SELECT id, status FROM "call" WHERE id = {0}'
+_SENT = """SELECT parent, id FROM "call"
+WHERE parent = {0} AND parent <> '' AND plug = '' AND replays = ''"""
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
 
@@ -53,10 +57,26 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
             _drop(database, sender, repeats)
 
 
+def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Counter[str]:
+    """Count the calls that these have sent before their outcomes, by sender."""
+    senders = [(outcome.call.id,) for outcome in outcomes if outcome.may_have_sent]
+    return Counter(parent for parent, _ in look_up(database, _SENT, senders))
+
+
+def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
+    """Add to the `outputs` of calls; else their runs would end before the last of these has its record."""
+    for call_id, count in counts.items():
+        update(database, CallRow, [CallRow.id == call_id], outputs=CallRow.outputs + count)
+
+
 def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
+    if sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
+        reason = "a call with the same key exists"
+        dropped = DroppedSends(attempt=sender.call.attempt, count=len(repeats), reason=reason)
+        sender.events += (dropped.event(sender.call, database.clock.now()),)
     changed: dict[str, Any] = {"outputs": sender.call.outputs - len(repeats)}
     if warning := _warning(database, repeats):
         changed["output"] = hide_links(sender.call.output) + warning

@@ -24,7 +24,7 @@ async def waits():
 async def cannot_wait():
     await asyncio.sleep(0.01)
     try:
-        other.send("late")
+        await asyncio.to_thread(other.send, "late")
     except RuntimeError:
         pass
 
@@ -59,19 +59,29 @@ def bench(load: Any) -> Any:
     return load(HEAD + CODE, "start", "other", "join", "handle", place=PLACE)
 
 
-@pytest.mark.parametrize("following", ["other", "join"])
-def test_asend_between_calls_belongs_to_the_next_call(bench: Bench, following: str) -> None:
+def requested(bench: Bench) -> dict[str, Any]:
+    """Return the request of a background task that sends after its call."""
     bench.call("start", "waits")
-    log_until(bench, "other.asend() of a background task waits for the next call")
-    done = bench.call(following, {}, named=True)[-1]
-    assert [json.loads(send[3]) for send in done.head["sends"]] == [{"text": "late"}]
+    request = bench.next()
+    assert request.kind is Kind.REQUEST
+    return request.head
 
 
-def test_a_send_that_waits_at_the_end_is_logged(bench: Bench) -> None:
-    bench.call("start", "waits")
-    log_until(bench, "waits for the next call")
-    bench.send(Kind.STOP)
-    assert "other() was not sent" in log_until(bench, "cancelled before the next call")
+def test_asend_between_calls_leaves_at_once(bench: Bench) -> None:
+    request = requested(bench)
+    ((parent, send),) = request["head"]
+    assert (parent, json.loads(send[3])) == ("", {"text": "late"})
+    # The next call overtakes the answer, and is read with it.
+    bench.send(Kind.CALL, b"null", id="c2", task="join", content_type="application/json")
+    bench.send(Kind.CREDIT, number=request["number"], answer=None)
+    while (frame := bench.next()).kind is Kind.OUTPUT:
+        pass
+    assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None)
+
+
+def test_a_send_that_the_worker_refuses_is_logged(bench: Bench) -> None:
+    bench.send(Kind.CREDIT, number=requested(bench)["number"], error="no such socket")
+    assert log_until(bench, "\n").startswith("ERROR flowctl: other() was not sent: no such socket")
 
 
 def test_a_refused_send_is_logged_although_its_error_is_caught(bench: Bench) -> None:

@@ -1,0 +1,26 @@
+"""Warnings of flows that run in the process of a test."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Iterable
+
+from flowctl.portable.formats.sender_warnings import warn_sender
+
+_reported: set[str] = set()
+
+
+def warn_test(message: str) -> None:
+    """Issue a warning that never fails the test, not even under `-W error`."""
+    try:
+        warn_sender(message)
+    except UserWarning as warning:
+        warnings.showwarning(warning, UserWarning, "flowctl", 0)
+
+
+def warn_once(messages: Iterable[str]) -> None:
+    """Issue those of these warnings that no earlier test of this process has got."""
+    for message in messages:
+        if message not in _reported:
+            _reported.add(message)
+            warn_test(message)
