@@ -6,7 +6,7 @@ import os
 import posixpath
 import re
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 from shutil import rmtree
@@ -59,7 +59,7 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
     command = ["git", *words]
     try:
         done = subprocess.run(
-            command, cwd=folder, env=git_environment(), stdin=subprocess.DEVNULL,
+            command, cwd=folder, env=git_environment() | _ssh_variables(words), stdin=subprocess.DEVNULL,
             capture_output=True, timeout=timeout, check=False,
             start_new_session=True,  # without a terminal, the user's ssh asks no questions
         )  # fmt: skip
@@ -72,6 +72,17 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
         reason = next((line for line in lines if line.startswith("fatal: ")), lines[-1])
         raise InvalidInput(f"cannot read {url}: {reason}")
     return done.stdout
+
+
+def _ssh_variables(words: Sequence[str]) -> dict[str, str]:
+    """Return the variable with which ssh tries no password, unless it would override a setting of the user."""
+    if words[0] not in ("fetch", "ls-remote") or os.environ.keys() & {"GIT_SSH", "GIT_SSH_COMMAND"}:
+        return {}
+    configured = subprocess.run(
+        ["git", "config", "core.sshCommand"], cwd="/", env=git_environment(),
+        stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT, check=False,
+    )  # fmt: skip
+    return {} if configured.stdout else {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
 
 
 def git_environment() -> dict[str, str]:

@@ -3,9 +3,12 @@
 import os
 
 import pytest
+from msgspec import structs
 
 from agentd.execution.own_secrets import secrets_in_files
+from agentd.worker.executors.executor_setup import mask_of
 from flowctl.model.networks.source import Source, SourceKind
+from tests.agent_transcript import make_assignment
 from tests.projects import write
 
 
@@ -32,3 +35,13 @@ def test_samples_and_pipes_are_not_read(tmp_path):
     write(tmp_path, {".env.example": "PASSWORD=password"})
     os.mkfifo(tmp_path / ".env")
     assert secrets_in_files(str(tmp_path), Source(kind=SourceKind.PATH)) == []
+
+
+def test_executors_mask_the_secrets_of_its_folder(tmp_path):
+    write(tmp_path, {".env": "API_TOKEN=t0ken-1"})
+    assignment = make_assignment()
+    source = Source(kind=SourceKind.PATH, path=str(tmp_path))
+    spec = structs.replace(assignment.processor.spec, source=source)
+    processor = structs.replace(assignment.processor, spec=spec)
+    mask = mask_of(structs.replace(assignment, processor=processor), None, ["other"])
+    assert mask.hide("KeyError: t0ken-1, other") == "KeyError: ***, ***"

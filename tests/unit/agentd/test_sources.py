@@ -14,6 +14,7 @@ from agentd.provisioning.sources import Code, fetch_code
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.services.sources.git_code import remote_commits
 from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
 
@@ -279,3 +280,16 @@ def test_text_and_commands_need_nothing_on_disk(tmp_path: Path, log: BuildLog) -
     codes = [fetch_code(s, cache=tmp_path, log=log, clock=SystemClock()) for s in (text, command)]
     assert [code.paths for code in codes] == [(), ()]
     assert len({code.identity for code in codes}) == 2
+
+
+@pytest.mark.slow
+def test_a_plan_uses_the_ssh_command_of_the_user(
+    tmp_path: Path, repository: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ssh = tmp_path / "own-ssh"  # it opens no connection
+    ssh.write_text(f"#!/bin/sh\nexec git upload-pack {repository.folder}\n")
+    ssh.chmod(0o755)
+    (tmp_path / "config").write_text(f"[core]\nsshCommand = {ssh}\n[ssh]\nvariant = ssh\n")
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "config"))
+    monkeypatch.delenv("GIT_SSH_COMMAND", raising=False)
+    assert remote_commits(f"ssh://127.0.0.1:{free_port()}/shop")["HEAD"] == repository.second
