@@ -53,6 +53,8 @@ QUEUED = "queued"
 """The status of a call that no worker has received yet."""
 UNKNOWN = "unknown"
 """The status of an ID that is neither queued nor on record."""
+_SHORTEST_ID = 12
+"""Digits of the beginning of an ID; a web route may pass the text of its users."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,6 +85,11 @@ def recorded_call(call_id: str) -> results.RecordedCall:
     """Return a call by its ID, which is not looked up: its record exists only once a worker has received it."""
     if not call_id:
         raise InvalidInput("the call ID is empty")
+    if len(call_id) < _SHORTEST_ID and set(call_id) <= set("0123456789abcdef"):
+        raise InvalidInput(
+            f'the call ID "{call_id}" is too short, so it could be guessed',
+            remedy=f"pass the whole ID, or at least its first {_SHORTEST_ID} digits",
+        )
     return results.RecordedCall(CallId(call_id))
 
 

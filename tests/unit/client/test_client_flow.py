@@ -315,9 +315,11 @@ def test_client_works_only_while_open(home: Path) -> None:
     closed.close()
     closed.close()
     with pytest.raises(Refused):
-        closed.handle("c1").result(0)
+        closed.handle("call-1").result(0)
     with closed as again:
-        assert again.handle("c1").status == "unknown"
+        assert again.handle("call-1").status == "unknown"
+        with pytest.raises(InvalidInput, match="too short"):
+            again.handle("c1")
     with pytest.raises(Misconfigured, match='Flow: state "mysql://x"'):
         Flow(state="mysql://x")
 
