@@ -10,6 +10,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.call_events import AS_NEW_CALL, GATHER
+from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
@@ -201,7 +202,9 @@ def event_may_expire() -> Any:
     """Return the condition that no retry depends on an event."""
     calls = CallRow.select(SQL("1")).where(CallRow.run_id == EventRow.run_id)
     failure = CallRow.select(SQL("1")).where(CallRow.id == EventRow.object)
-    return ~(_is_of_gather() & fn.EXISTS(calls)) & ~(is_retry_event() & fn.EXISTS(failure))
+    return ~(_is_of_gather() & fn.EXISTS(calls)) & ~(
+        (is_retry_event() | (EventRow.action == DROPPED_SENDS)) & fn.EXISTS(failure)
+    )
 
 
 def is_retry_event() -> Any:
