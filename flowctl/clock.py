@@ -1,7 +1,8 @@
 """The only module that reads the time, so that tests can replace the clock.
 
 It also holds the deadline of the current operation: code with a timeout runs the operation inside
-`within`, and every wait for a server in it ends in time.
+`within`, and every wait for a server in it ends in time. `during_outage` says how long the operation waits
+for a server that has been unreachable for a while.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import time
 from contextvars import ContextVar
 from datetime import UTC, datetime
+from enum import Enum, auto
 from functools import cache, partial
 from math import inf
 from pathlib import Path
@@ -114,6 +116,40 @@ class within:  # noqa: N801 - used like a function, as `contextlib.suppress`
 
     def __exit__(self, *_error: object) -> None:
         _DEADLINE.reset(self._token)
+
+
+class OutageWait(Enum):
+    """How an operation treats the outage of a server."""
+
+    FULL = auto()
+    """Each request waits for its own timeout."""
+    SHORT = auto()
+    """A request waits only in the first seconds of an outage, which may be a restart or a failover."""
+    NONE = auto()
+    """The same for the broker; a query fails at once in an outage of the database."""
+
+
+_OUTAGE_WAIT: ContextVar[OutageWait] = ContextVar("flowctl_outage_wait", default=OutageWait.FULL)
+outage_wait = _OUTAGE_WAIT.get
+"""Return how the current operation treats an outage."""
+
+
+class during_outage:  # noqa: N801 - used like a function, as `contextlib.suppress`
+    """Sets how the code inside the `with` treats an outage."""
+
+    def __init__(self, chosen: OutageWait) -> None:
+        self._chosen = chosen
+
+    def __enter__(self) -> None:
+        self._token = _OUTAGE_WAIT.set(self._chosen)
+
+    def __exit__(self, *_error: object) -> None:
+        _OUTAGE_WAIT.reset(self._token)
+
+
+def is_patient() -> bool:
+    """Return whether the current operation has `OutageWait.FULL`."""
+    return outage_wait() is OutageWait.FULL
 
 
 def until_deadline() -> float:

@@ -7,8 +7,11 @@ with `from`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
+
+SendOutcome = Literal["accepted", "unconfirmed", "unsent"]
 
 
 class FlowError(Exception):
@@ -18,11 +21,43 @@ class FlowError(Exception):
     """
 
     temporary: ClassVar[bool] = False
+    accepted: tuple[str, ...] = ()
+    """For the error of a send: the IDs of the calls that are durable."""
+    unconfirmed: tuple[str, ...] = ()
+    """For the error of a send: the IDs of the calls that may or may not have been accepted."""
+    outcomes: tuple[SendOutcome, ...] = ()
+    """For the error of a send: what became of each value, in their order; empty if it failed before they were read."""
+    _send_note = ""
 
     def __init__(self, message: str, *, remedy: str = "") -> None:
         super().__init__(message)
         self.message = message
         self.remedy = remedy
+
+    @property
+    def may_be_accepted(self) -> bool:
+        """For the error of a send: whether a call may run nevertheless. If not, it is safe to send again."""
+        return bool(self.accepted or self.unconfirmed)
+
+    def reword(self, message: str) -> None:
+        """Replace the message."""
+        self.message = message
+        self.args = (message,)
+
+    def note_send(self, ids: Sequence[str], accepted_before: Sequence[str] = ()) -> None:
+        """Set `outcomes` for a send of these calls, and report them at the end of the message.
+
+        `accepted_before` are the calls of earlier parts of the send. A later note replaces an earlier one.
+        """
+        self.accepted = tuple(dict.fromkeys((*accepted_before, *self.accepted)))
+        known: dict[str, SendOutcome] = dict.fromkeys(self.unconfirmed, "unconfirmed")
+        known |= dict.fromkeys(self.accepted, "accepted")
+        self.outcomes = tuple(known.get(call_id, "unsent") for call_id in ids)
+        # All other errors of a send are refusals.
+        if self.may_be_accepted or self.temporary:
+            cause = self.message.removesuffix(self._send_note)
+            self._send_note = f"; {_describe_send(self.outcomes)}"
+            self.reword(cause + self._send_note)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Exception would call the constructor with `args`, which do not match most constructors.
@@ -33,6 +68,26 @@ class FlowError(Exception):
         fields = dict(state or {})
         self.__cause__ = fields.pop("__cause__").error
         self.__dict__.update(fields)
+
+
+def _describe_send(outcomes: Sequence[SendOutcome]) -> str:
+    """Return what became of the messages of a send.
+
+    >>> _describe_send(["accepted", "unconfirmed", "unconfirmed", "unsent"])
+    'of 4 messages, 1 accepted, 2 may have been accepted, 1 not sent'
+    """
+    if set(outcomes) <= {"unsent"}:
+        return "nothing was sent"
+    if len(outcomes) == 1:
+        verb = "was" if outcomes[0] == "accepted" else "may have been"
+        return f"the message {verb} accepted"
+    words: dict[SendOutcome, str] = {
+        "accepted": "accepted",
+        "unconfirmed": "may have been accepted",
+        "unsent": "not sent",
+    }
+    parts = [f"{outcomes.count(kind):,} {words[kind]}" for kind in words if kind in outcomes]
+    return f"of {len(outcomes):,} messages, {', '.join(parts)}"
 
 
 def _bare(kind: type[FlowError], args: tuple[object, ...]) -> FlowError:
@@ -176,6 +231,10 @@ class StateUnavailable(Unavailable):
     """The state database is unreachable."""
 
 
+class Unsynced(BrokerUnavailable):
+    """The embedded broker has committed a change, and cannot sync it to the disk."""
+
+
 class BrokerDenied(BrokerUnavailable, Denied):
     """The broker rejects the user or password; daemons keep retrying."""
 
@@ -229,7 +288,6 @@ class PublishFailed(FlowError):
             remedy=next((remedies[why] for why in reasons.values() if why in remedies), ""),
         )
         self.accepted = accepted
-        """The IDs of the confirmed messages."""
         self.reasons = reasons
         """Message id to reason: `full`, `unroutable`, `refused` or `too large`."""
 

@@ -12,6 +12,7 @@ from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
 from flowctl.services.access import tokens
+from flowctl.services.calls.known_access import KnownAccess
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +37,8 @@ class SlowRequest(TimedOut):
     """The body of the request did not arrive in time."""
 
 
-def token_of(session: ClientSession, request: Request) -> Token:
-    """Return the token of a request; blocks.
+def token_of(session: ClientSession, request: Request, known: KnownAccess | None = None) -> Token:
+    """Return the token of a request; blocks. With `known`, this also works while the database is unreachable.
 
     Raises:
         Unauthorized: there is none, or it is not valid any more.
@@ -45,8 +46,9 @@ def token_of(session: ClientSession, request: Request) -> Token:
     scheme, _, secret = request.headers.get("authorization", "").partition(" ")
     if scheme.lower() != "bearer" or not secret:
         raise Unauthorized("a token is required", remedy='send "Authorization: Bearer TOKEN"')
+    find = known.token if known else tokens.check
     try:
-        return tokens.check(session.control, secret.strip())
+        return find(session.control, secret.strip())
     except Denied as error:
         if isinstance(error, Unauthorized) or type(error) is not Denied:
             raise

@@ -35,6 +35,7 @@ from flowctl.exit_codes import DENIED, TIMEOUT
 from flowctl.model.calls.approvals import LINK_PATH
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks import webhooks
+from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import check_servers
 from flowctl.services.networks import sockets
 
@@ -55,10 +56,12 @@ _PAGE_POLICY = (
 )
 
 
-def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Streams]:
+def application(
+    session: ClientSession, limits: Limits, known: KnownAccess
+) -> tuple[Starlette, Streams]:
     """Return the application, and its streams, which must be ended before the server."""
     streams = Streams(session, limits)
-    calls, reading = CallHandlers(session, limits, streams), ReadHandlers(session)
+    calls, reading = CallHandlers(session, limits, streams, known), ReadHandlers(session)
     approvals = ApprovalHandlers(session)
 
     async def call(request: Request) -> Response:
@@ -69,7 +72,9 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         Route("/", _page),
         Route(_HEALTH, Health(session).answer),
         Route(LINK_PATH + "{token}", approvals.link, methods=["GET", "POST"]),
-        Route(webhooks.PATH + "{id}", WebhookHandler(session, limits).answer, methods=["POST"]),
+        Route(
+            webhooks.PATH + "{id}", WebhookHandler(session, limits, known).answer, methods=["POST"]
+        ),
     ]
     routes = [
         *without_token,

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import chain
+from typing import TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
@@ -33,17 +34,21 @@ from flowctl.model.networks.flow import Socket
 from flowctl.portable.formats.references import MARK
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
+from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
+from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, sockets
+from flowctl.services.records import send_warnings
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
 from flowctl.text.approval_links import hide_links_in_chunks
 
+T = TypeVar("T")
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)
 _KEY = "idempotency-key"
@@ -59,13 +64,28 @@ _FOLLOWED = 10_000
 class CallHandlers:
     """Handlers for calls."""
 
-    def __init__(self, session: ClientSession, limits: Limits, streams: Streams) -> None:
+    def __init__(
+        self,
+        session: ClientSession,
+        limits: Limits,
+        streams: Streams,
+        known: KnownAccess | None = None,
+    ) -> None:
         self._session, self._streams = session, streams
         self._limits = limits
+        self._known = known
         self._missing = lru_cache(_FOLLOWED)(lambda call_id: MissingCall([call_id]))
 
     async def call(self, request: Request) -> Response:
         """Call a socket, and return its result, or the address of the result."""
+        warnings: list[str] = []
+        with send_warnings.shown_by(warnings.append):
+            response = await self._call(request)
+        for warning in warnings:
+            response.headers.append("Flowctl-Warning", warning)
+        return response
+
+    async def _call(self, request: Request) -> Response:
         preference = request.headers.get("prefer", "")
         if len(request.headers.get(_KEY, "")) > MAX_KEY:
             raise InvalidInput(f"Idempotency-Key is longer than {MAX_KEY} characters")
@@ -75,14 +95,14 @@ class CallHandlers:
 
         def authorize() -> Token:
             nonlocal address
-            token = token_of(self._session, request)
+            token = token_of(self._session, request, self._known)
             address = self._present_address(request, token)
             network, _, name = address.partition("/")
             check_socket(token, Right.SEND, network, name)
             return token
 
         if int(request.headers.get("content-length") or _SMALL + 1) > _SMALL:
-            await asyncio.to_thread(authorize)  # before anything large is read
+            await _in_send_thread(authorize)  # before anything large is read
         body = await body_of(request, self._limits)
 
         def begin() -> PendingCall | StreamReader:
@@ -105,7 +125,7 @@ class CallHandlers:
 
         seconds = self._wait_limit(preference)
         with within(seconds):
-            pending = await asyncio.to_thread(begin)
+            pending = await _in_send_thread(begin)
             if not isinstance(pending, StreamReader):
                 return (
                     _accepted_response(pending.ids[-1])
@@ -278,6 +298,12 @@ class CallHandlers:
         return json_response(
             {"version": VERSION, "kind": "cancelled runs", "items": builtin(gone)}, status=status
         )
+
+
+async def _in_send_thread(step: Callable[[], T]) -> T:
+    """Return the result of a step of a send, which runs in a thread."""
+    with sending():
+        return await asyncio.to_thread(step)
 
 
 def _check_call(control: Control, token: Token, right: Right, call: Call) -> None:

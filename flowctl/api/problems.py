@@ -78,6 +78,9 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
         more["kind"] = "schema"
     if isinstance(error, RecipeError):
         more["problems"] = [str(found) for found in error.problems]
+    if error.outcomes or pending_call:
+        more["may_be_accepted"] = error.may_be_accepted or bool(pending_call)
+    pending_call = pending_call or next(reversed(error.accepted + error.unconfirmed), "")
     if call_id := error.call_id if isinstance(error, CallFailed) else pending_call:
         more["call"] = headers["Flowctl-Call"] = call_id
     if pending_call:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from itertools import islice
 
 import uvicorn
 from starlette.middleware.cors import CORSMiddleware
@@ -17,8 +20,11 @@ from flowctl.api.application import application
 from flowctl.api.streams import Streams
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import Settings
-from flowctl.errors import Misconfigured
+from flowctl.errors import FlowError, Misconfigured
 from flowctl.process import systemd
+from flowctl.services.calls.known_access import RENEWAL, KnownAccess
+from flowctl.services.cluster.outages import sending
+from flowctl.system.polling import poll
 
 _THREADS = 32
 """Threads that wait for the database and the broker."""
@@ -81,8 +87,8 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
     address = f"{scheme}://{f'[{name}]' if ':' in name else name}:{port}"
     session = ClientSession(settings)
     session.open()
-    try:
-        app, streams = application(session, options.limits)
+    with closing(listener), closing(session), _prepared_for_outages(session) as known:
+        app, streams = application(session, options.limits, known)
         config = uvicorn.Config(
             _with_cors(app, options.origins), log_config=None, access_log=False, lifespan="off", server_header=False,
             ssl_certfile=options.certificate or None, ssl_keyfile=options.key or None,
@@ -95,16 +101,38 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
                 f"cannot use the certificate {options.certificate}: {error}"
             ) from error
         _Server(config, streams, lambda: on_ready(address)).run(sockets=[listener])
+
+
+@contextmanager
+def _prepared_for_outages(session: ClientSession) -> Iterator[KnownAccess]:
+    """Keep up to date what sends need while the database is unreachable."""
+    known = KnownAccess()
+    stop = threading.Event()
+
+    def renew() -> None:
+        known.renew(session.control)
+        with suppress(FlowError), sending():
+            session.prepare_for_outage()
+
+    def renew_regularly() -> None:
+        for _ in islice(poll(RENEWAL, stop=stop), 1, None):
+            renew()
+
+    renew()
+    thread = threading.Thread(target=renew_regularly, name="renewal")
+    thread.start()
+    try:
+        yield known
     finally:
-        session.close()
-        listener.close()
+        stop.set()
+        thread.join()
 
 
 def _with_cors(app: ASGIApp, origins: tuple[str, ...]) -> ASGIApp:
     """Wrap the whole application, so that pages can also read internal errors and the 503 of overload."""
     if not origins:
         return app
-    exposed = ("Flowctl-Call", "Location", "Retry-After")
+    exposed = ("Flowctl-Call", "Flowctl-Warning", "Location", "Retry-After")
     methods = ("GET", "POST", "DELETE")
     return CORSMiddleware(app, origins, methods, allow_headers=["*"], expose_headers=exposed)
 

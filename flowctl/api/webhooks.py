@@ -20,7 +20,9 @@ from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies, webhooks
-from flowctl.services.records import keys
+from flowctl.services.calls.known_access import KnownAccess
+from flowctl.services.cluster.outages import sending
+from flowctl.services.records import keys, send_warnings
 
 _log = logging.getLogger(__name__)
 _TIMEOUT = 8.0
@@ -41,9 +43,10 @@ _REASONS = {
 class WebhookHandler:
     """Answers 200 once a delivery is durable, 4xx if a repeat would fail again, and otherwise 503."""
 
-    def __init__(self, session: ClientSession, limits: Limits) -> None:
+    def __init__(self, session: ClientSession, limits: Limits, known: KnownAccess) -> None:
         self._session = session
         self._limits = limits
+        self._known = known
         self._keys = PrivateKeys(session.settings.secret_keys)
         self._recorded_at: dict[tuple[str, str], float] = {}
         """By the ID of the socket and the reason."""
@@ -52,11 +55,12 @@ class WebhookHandler:
         """Answer a request."""
         socket = None
         try:
-            with within(_TIMEOUT):
+            with sending(), within(_TIMEOUT):
                 control, socket_id = self._session.control, request.path_params["id"]
-                socket = await asyncio.to_thread(webhooks.find, control, socket_id)
+                socket = await asyncio.to_thread(self._known.webhook, control, socket_id)
             body = await body_of(request, self._limits)
-            with within(_TIMEOUT):
+            # A repeated ID with another body is for the log: answers reveal nothing.
+            with sending(), within(_TIMEOUT), send_warnings.shown_by(_log.warning):
                 return await asyncio.to_thread(self._accept, socket, dict(request.headers), body)
         except FlowError as error:
             if socket is None and isinstance(error, NotFound):
@@ -89,7 +93,7 @@ class WebhookHandler:
         name = f"webhook {socket.network}/{socket.name}" if socket else "a webhook"
         _log.warning("%s refused a delivery: %s", name, reason)
         if socket:
-            with suppress(FlowError), within(_RECORD_TIMEOUT):
+            with suppress(FlowError), sending(), within(_RECORD_TIMEOUT):
                 await asyncio.to_thread(webhooks.record_refusal, control, socket, reason)
 
 
@@ -113,7 +117,14 @@ def _refusal(error: FlowError) -> Response:
     status = _status(error)
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
         detail, headers = "the delivery cannot be accepted now", {"Retry-After": "5"}
-        return problem(status, detail, remedy="send it again later", headers=headers)
+        detail += "; it may have been accepted" if error.may_be_accepted else ""
+        return problem(
+            status,
+            detail,
+            remedy="send it again later",
+            headers=headers,
+            may_be_accepted=error.may_be_accepted,
+        )
     is_final = status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.REQUEST_TIMEOUT)
     headers = {"X-Slack-No-Retry": "1"} if is_final else {}
     return problem(status, error.message, remedy=error.remedy, headers=headers)

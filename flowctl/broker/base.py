@@ -18,6 +18,9 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.limits import QueueLimits
 
+BRIDGED = 10.0
+"""Seconds of an outage for which a publish waits without `OutageWait.FULL`: a restart, or a failover."""
+
 
 class QueueSpec(Struct, frozen=True, kw_only=True):
     """The desired arguments of a queue."""
@@ -157,7 +160,8 @@ class Broker(Protocol):
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is confirmed; confirms are pipelined.
 
-        Brokers delay nothing: store a message with a `delay` as a timer instead.
+        Brokers delay nothing: store a message with a `delay` as a timer instead. An outage raises an error
+        that names the `accepted` and the `unconfirmed` messages; no other will be delivered.
 
         Raises:
             PublishFailed: some were refused; all others are confirmed.

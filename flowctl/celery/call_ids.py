@@ -21,6 +21,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import call_id_of, own_call_id
+from flowctl.services.cluster.outages import needing_database
 from flowctl.services.control import Control
 
 _MOST_UNSENT = 50_000
@@ -59,7 +60,8 @@ def with_claimed_ids(
     if not open_ids:
         return list(messages)
     control.may_send(socket.network, socket.name)
-    ids = iter(_claim(control, socket.network, open_ids))
+    with needing_database(control, "a task with its own task_id"):
+        ids = iter(_claim(control, socket.network, open_ids))
     return [
         message
         if message.id

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from flowctl.celery.call_ids import with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import raise_outage
-from flowctl.errors import Unavailable
+from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls.publishing import publish
@@ -42,6 +42,10 @@ class GroupSender:
         self._waiting: deque[Send] = deque()
         self._arrived, self._is_complete = threading.Event(), False
         self._error: BaseException | None = None
+        self._added: list[Send] = []
+        self._accepted: list[str] = []
+        self._claimed: dict[str, str] = {}
+        """The IDs of calls by those of their tasks."""
         self._thread = threading.Thread(target=self._run, name="flowctl-group", daemon=True)
         self._thread.start()
 
@@ -57,17 +61,32 @@ class GroupSender:
         """Publish a message soon; raises the error of an earlier one."""
         if error := self._error:
             raise error
+        self._added.append(send)
         self._waiting.append(send)
         if not self._arrived.is_set():
             self._arrived.set()
+
+    def note_progress(self, error: FlowError) -> None:
+        """End the group, and let an error report what became of the tasks that Celery has passed so far."""
+        self._finish()
+        if isinstance(self._error, FlowError):
+            error.accepted = self._error.accepted
+            error.unconfirmed = self._error.unconfirmed
+        ids = [self._claimed.get(send.task_id, "") for send in self._added]
+        error.note_send(ids, self._accepted)
+
+    def _finish(self) -> None:
+        self._is_complete = True
+        self._arrived.set()
+        self._thread.join()
 
     def __call__(self) -> None:
         """Wait until all messages are durable, and release the connection."""
         self._connection.release = self._release
         try:
-            self._is_complete = True
-            self._arrived.set()
-            self._thread.join()
+            self._finish()
+            if isinstance(self._error, FlowError):
+                self.note_progress(self._error)
             if isinstance(self._error, Unavailable):
                 raise_outage(self._error)
             if self._error:
@@ -105,4 +124,7 @@ class GroupSender:
         for _, batch in groupby(sorted(items, key=batch_of), batch_of):
             (socket, *_), messages, delays, task_ids = zip(*batch, strict=True)
             made = with_claimed_ids(control, socket, messages, task_ids)
+            ids = [message.id for message in made]
+            self._claimed.update(zip(task_ids, ids, strict=True))
             publish(control, socket, made, delay=max(delays))
+            self._accepted += ids

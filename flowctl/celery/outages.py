@@ -21,4 +21,6 @@ def raise_outage(error: Unavailable, kind: type[Outage] = Outage) -> NoReturn:
     """Raise an error as an outage, unless waiting cannot cure it."""
     if isinstance(error, Denied | Misconfigured | Outage):
         raise error
-    raise kind(error.message, remedy=error.remedy) from error
+    outage = kind(error.message)
+    vars(outage).update(vars(error))  # the remedy, and what became of a send
+    raise outage from error

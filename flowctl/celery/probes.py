@@ -10,8 +10,8 @@ from typing import Any
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
-from flowctl.clock import within
-from flowctl.errors import Denied, Unavailable
+from flowctl.clock import OutageWait, during_outage, within
+from flowctl.errors import BrokerUnavailable, Denied, Unavailable
 from flowctl.services.control import current_revision
 
 _QUEUE = "flowctl.probe"
@@ -47,14 +47,15 @@ def check_servers(timeout: float | None, kind: type[Outage]) -> None:
         raise_outage(error, kind)
 
 
-def check_recovery(*, of_broker: bool) -> None:
-    """Raise an `Unconfirmed` unless the server whose outage a send has met answers again."""
+def check_recovery(failure: Unavailable) -> None:
+    """Raise the error of a send as an `Unconfirmed`, unless the server whose outage it reports answers again."""
     try:
-        with suppress(Denied), within(_AFTER_OUTAGE):  # a refusal is an answer
+        # A refusal is an answer.
+        with suppress(Denied), during_outage(OutageWait.NONE), within(_AFTER_OUTAGE):
             control = CLUSTER.session.control
-            if of_broker:
+            if isinstance(failure, BrokerUnavailable):
                 control.broker.depth([_QUEUE])
             else:
                 current_revision(control)
-    except Unavailable as error:
-        raise_outage(error, Unconfirmed)
+    except Unavailable:
+        raise_outage(failure, Unconfirmed)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from traceback import walk_stack
 from typing import Any
 
@@ -16,7 +16,7 @@ from flowctl.celery.call_ids import unused_call_id, with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.groups import GroupSender, Send
 from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
-from flowctl.errors import BrokerUnavailable, Refused, Unavailable
+from flowctl.errors import Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.ids import CallId
@@ -28,6 +28,7 @@ from flowctl.portable.celery.publishing import TaskMessage
 from flowctl.portable.celery.states import RecordBackend
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
+from flowctl.services.cluster.outages import sending
 
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 _SENDING_MODULES = ("celery.app.base", "celery.app.control")
@@ -87,14 +88,22 @@ class Channel(channel.Channel):
 
     def basic_publish(self, message: Any, exchange: str, routing_key: str, **_: Any) -> None:
         """Send a task or a command; only a single task is sent again after an outage."""
+        is_task = "task" in message["headers"]
         try:
-            super().basic_publish(message, exchange, routing_key)
+            with sending() if is_task else nullcontext():
+                super().basic_publish(message, exchange, routing_key)
         except Unavailable as error:
             client = self.connection.client
-            if "task" not in message["headers"] or isinstance(client.release, GroupSender):
+            if isinstance(client.release, GroupSender):
+                client.release.note_progress(error)
+            if not is_task or isinstance(client.release, GroupSender):
                 raise_outage(error)
             # A pool gives a connection a new `release` for each send.
-            client.flowctl_outage = client.release, isinstance(error, BrokerUnavailable)
+            release, earlier = vars(client).get("flowctl_outage", (None, None))
+            if release == client.release and earlier.unconfirmed:
+                error.unconfirmed = earlier.unconfirmed
+                error.note_send(earlier.unconfirmed)
+            client.flowctl_outage = client.release, error
             raise_outage(error, Unconfirmed)
 
     def send(self, message: TaskMessage, app: Any) -> None:
@@ -173,11 +182,11 @@ class Transport(channel.Transport):
 
     def establish_connection(self) -> Any:
         """Check the servers for a health check, or after an outage: kombu pauses only between these calls."""
-        release, is_broker = vars(self.client).get("flowctl_outage", (None, False))
+        release, error = vars(self.client).get("flowctl_outage", (None, None))
         if probes.is_health_check(self.client):
             probes.check_servers(self.client.connect_timeout, Unconfirmed)
         elif release == self.client.release:
-            probes.check_recovery(of_broker=is_broker)
+            probes.check_recovery(error)
         return super().establish_connection()
 
     def verify_connection(self, connection: Any) -> bool:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import atexit
 import os
 from abc import ABC, abstractmethod
-from contextlib import suppress
+from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
 from flowctl.client.session import FRESH, ClientSession
-from flowctl.clock import within
 from flowctl.config import cluster_use
 from flowctl.config.dev_instances import sender_settings
-from flowctl.errors import InvalidInput, NotFound, Refused, StateUnavailable
+from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import (
@@ -22,10 +21,10 @@ from flowctl.portable.celery.names import (
     receiver_of,
     socket_of,
 )
+from flowctl.services.cluster.outages import LastKnown, needing_database
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 
-_REFRESH_TIMEOUT = 2.0
 _REPORT_TIMEOUT, _REPORT_PAUSE = 30.0, 0.25
 App = TypeVar("App")
 Applications = dict[str, dict[str, Socket]]
@@ -51,7 +50,8 @@ class ApplicationCluster(ABC, Generic[App]):
     def __init__(self) -> None:
         self._lock = Lock()
         self._session: ClientSession | None = None
-        self._applied: _Applied | None = None
+        self._last = LastKnown[_Applied]()
+        """Has one answer, under the name of the framework."""
         self._report_due = 0.0
         """When the wait for reports ends; a process waits only once."""
 
@@ -84,7 +84,8 @@ class ApplicationCluster(ABC, Generic[App]):
     def close(self) -> None:
         """Close the connections; the next use reads the settings again."""
         with self._lock:
-            session, self._session, self._applied = self._session, None, None
+            session, self._session = self._session, None
+            self._last.answers.clear()
         if session:
             atexit.unregister(self.close)
             session.close()
@@ -142,8 +143,9 @@ class ApplicationCluster(ABC, Generic[App]):
         now = self.session.control.clock.monotonic()
         self._report_due = self._report_due or now + _REPORT_TIMEOUT
         for _ in poll(_REPORT_PAUSE, timeout=self._report_due - now):
-            self._applied = self._read(None)  # a report changes no revision
-            if not _is_undecided(self._applied.networks, title, parent, task):
+            applied = self._read(None)  # a report changes no revision
+            self._last.answers[self.framework] = applied
+            if not _is_undecided(applied.networks, title, parent, task):
                 return
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
@@ -174,14 +176,14 @@ class ApplicationCluster(ABC, Generic[App]):
 
     def _networks(self, *, is_urgent: bool = False) -> Applications:
         """Return what is applied; it may be `FRESH` seconds old, or older while the database is unavailable."""
-        applied, clock = self._applied, self.session.control.clock
-        if applied is None or is_urgent:
-            applied = self._applied = self._read(applied)
-        elif clock.monotonic() >= applied.until:
-            with suppress(StateUnavailable), within(_REFRESH_TIMEOUT):
-                applied = self._read(applied)
-            waited = max(0.0, min(clock.monotonic() - applied.until, _REFRESH_TIMEOUT))
-            self._applied = applied._replace(until=clock.monotonic() + FRESH + 10 * waited)
+        control = self.session.control
+        applied = self._last.answers.get(self.framework)
+        if is_urgent:
+            with needing_database(control, "a task that is not known to be applied"):
+                applied = self._last.answers[self.framework] = self._read(applied)
+        elif applied is None or control.clock.monotonic() >= applied.until:
+            read = partial(self._read, applied)
+            applied = self._last.read(control, self.framework, read, "the first send")
         return applied.networks
 
     def _read(self, known: _Applied | None) -> _Applied:

@@ -7,11 +7,12 @@ from contextlib import suppress
 from flowctl.client.applications import ApplicationCluster
 from flowctl.client.values import arguments
 from flowctl.clock import within
-from flowctl.errors import StateDenied, StateUnavailable
+from flowctl.errors import StateUnavailable
 from flowctl.model.calls.messages import SendOptions
 from flowctl.portable.django.messages import Enqueued, TaskState
 from flowctl.services.calls import calls, django_results
 from flowctl.services.calls.publishing import publish
+from flowctl.services.cluster.outages import sending
 
 _ENTRY_TIMEOUT = 2.0
 
@@ -29,13 +30,15 @@ class DjangoTasks(ApplicationCluster[str]):
 
     def enqueue(self, task: Enqueued) -> str:
         """Send a task, and return the ID of its call when it is durable."""
-        control, socket = self.session.control, self.socket(task.network, task.queue, task.task)
-        options = SendOptions(priority=task.priority, is_checked=True)
-        (message,) = calls.messages(control, socket, [arguments(task.value)], options)
-        publish(control, socket, [message], delay=task.delay())
-        # The task runs in any case; without the entry, `read` finds it when it is on record.
-        with suppress(StateDenied, StateUnavailable), within(_ENTRY_TIMEOUT):
-            django_results.record_input(control, socket.network, message)
+        with sending():
+            control = self.session.control
+            socket = self.socket(task.network, task.queue, task.task)
+            options = SendOptions(priority=task.priority, is_checked=True)
+            (message,) = calls.messages(control, socket, [arguments(task.value)], options)
+            publish(control, socket, [message], delay=task.delay())
+            # The task runs in any case; without the entry, `read` finds it when it is on record.
+            with suppress(StateUnavailable), within(_ENTRY_TIMEOUT):
+                django_results.record_input(control, socket.network, message)
         return message.id
 
     def read(self, call_id: str, network: str) -> TaskState | None:

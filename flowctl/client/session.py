@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from typing import NamedTuple
 
 from flowctl.config.settings import Settings
@@ -12,6 +13,7 @@ from flowctl.forking import Lock, ProcessBound
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester
+from flowctl.services.cluster.outages import LastKnown, needing_database
 from flowctl.services.control import Control, current_revision, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import sockets
@@ -47,6 +49,10 @@ class ClientSession(ProcessBound):
         self._control = control
         self._requester: Requester | None = None
         self._known: dict[tuple[str, bool, bool], _Known] = {}
+        self._last = LastKnown[Socket]()
+        """By address."""
+        self._revisions: dict[str, int] = {}
+        """By network: the revision at which all of its sockets were read."""
 
     @property
     def control(self) -> Control:
@@ -79,7 +85,7 @@ class ClientSession(ProcessBound):
             return self._requester
 
     def socket(self, name: str, *, is_awaited: bool = False, follows: bool = True) -> Socket:
-        """Return a socket by name; it may be `FRESH` seconds old.
+        """Return a socket by name; it may be `FRESH` seconds old, or older while the database is unreachable.
 
         With `follows`, a former name of the socket is accepted, too.
 
@@ -88,23 +94,49 @@ class ClientSession(ProcessBound):
             Refused: its result is requested, but its processor does not record results.
         """
         control = self.control
-        now = control.clock.monotonic()
+        known = self._known.get((name, is_awaited, follows))
+        if known is not None and control.clock.monotonic() < known.until:
+            return known.socket
+        look_up = partial(self._look_up, name, is_awaited=is_awaited, follows=follows)
+        if is_awaited:  # no outcome is recorded in an outage
+            with needing_database(control, "a call that waits for its result"):
+                return look_up()
+        return self._last.read(control, self.address(name), look_up, f"the first send to {name}")
+
+    def _look_up(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
+        control = self.control
+        until = control.clock.monotonic() + FRESH
         word = name, is_awaited, follows
         known = self._known.get(word)
-        if known is not None and now < known.until:
-            return known.socket
         # Read before the socket, so that a change in between is noticed the next time.
         revision = current_revision(control)
         # Workers report the function of a socket without a new revision.
         if known is not None and known.revision == revision and known.socket.task:
-            found = known.socket
+            socket = known.socket
         else:
             find = sockets.find_target if follows else sockets.find
-            found = find(control, self.address(name))
+            socket = find(control, self.address(name))
             if is_awaited:
-                calls.refuse_unrecorded(control, found)
-        self._known[word] = _Known(now + FRESH, revision, found)
-        return found
+                calls.refuse_unrecorded(control, socket)
+        self._read_sockets(socket.network, revision)
+        self._known[word] = _Known(until, revision, socket)
+        return socket
+
+    def prepare_for_outage(self) -> None:
+        """Read the sockets of all networks, as a send does for those of its own."""
+        self._read_sockets("", current_revision(self.control))
+
+    def _read_sockets(self, network: str, revision: int) -> None:
+        """Replace the last known sockets of a network, or of all, once for each revision."""
+        if self._revisions.get(network) == revision:
+            return
+        present = sockets.list_sockets(self.control, network)
+        earlier = self._last.answers.copy() if network else {}
+        answers = {name: socket for name, socket in earlier.items() if socket.network != network}
+        for socket in present:
+            answers[f"{socket.network}/{socket.name}"] = socket
+        self._last.answers = answers
+        self._revisions[network] = revision
 
     def forget(self) -> None:
         """Clear the cache of sockets."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -23,6 +24,7 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import backfills, calls, streams
 from flowctl.services.calls.replies import to_pending_call
+from flowctl.services.cluster.outages import sending
 from flowctl.services.networks import sockets
 
 
@@ -179,7 +181,7 @@ class Socket(PatternPart):
         timeout = None
         with suppress(InvalidInput):  # it may be an argument; an option is checked below
             timeout = timeout_seconds(given.shared.get("timeout", self._chosen.get("timeout")))
-        with within(timeout):
+        with sending(), within(timeout):
             record = self._find(is_awaited=is_awaited)
             payloads, options = divide(self._session.control, record, given)
         options = {**self._chosen, **options}
@@ -262,7 +264,8 @@ class Socket(PatternPart):
         payloads = [payload(value) for value in as_given(values)]
         if not payloads:
             return []
-        record = self._find()
+        with sending(count=len(payloads)):
+            record = self._find()
         key = key or self._chosen.get("key") or ""
         options = self._options(key, delay or self._chosen.get("delay") or 0.0)
         ids = calls.send(self._session.control, record, payloads, options)
@@ -284,7 +287,10 @@ class Socket(PatternPart):
             Refused: another user locked the processor.
         """
         address = self._session.address(self._name)
-        return backfills.request(self._session.control, address, str(start), str(end)).due
+        done = backfills.request(self._session.control, address, str(start), str(end))
+        if done.warning:
+            logging.getLogger("flowctl").warning("%s", done.warning)
+        return done.due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         self._refuse_chosen("a map", "give the timeout to map(), or use send_many()")

@@ -24,6 +24,7 @@ from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
+from flowctl.services.cluster.outages import needing_database, sending
 
 
 class ClusterDispatcher(Dispatcher):
@@ -35,9 +36,10 @@ class ClusterDispatcher(Dispatcher):
 
     def send(self, request: Request) -> Handle[Any]:
         """Send a call; it is durable when this returns."""
-        task, session = request.task, self._session(request.task.app)
+        task = request.task
         options = options_of(request)
-        with within(timeout_seconds(request.timeout)):
+        with sending(), within(timeout_seconds(request.timeout)):
+            session = self._session(task.app)
             record = _find(session, task)
             ids = calls.send(session.control, record, [payload_of(request)], options)
         return Handle(session, to_pending_call(record, ids), record, *converters_of(task))
@@ -45,9 +47,9 @@ class ClusterDispatcher(Dispatcher):
     def send_many(self, requests: Sequence[Request]) -> list[Handle[Any]]:
         """Send calls of one task with the same options; all are durable when this returns."""
         first = requests[0]
-        session = self._session(first.task.app)
         payloads = [payload_of(request) for request in requests]
-        with within(timeout_seconds(first.timeout)):
+        with sending(count=len(requests)), within(timeout_seconds(first.timeout)):
+            session = self._session(first.task.app)
             record = _find(session, first.task)
             ids = calls.send(session.control, record, payloads, options_of(first))
         converters = converters_of(first.task)
@@ -57,15 +59,17 @@ class ClusterDispatcher(Dispatcher):
         """Send a composition as a canvas; it is durable when this returns."""
         from flowctl.client.compositions import app_of, canvas_of  # their imports take time
 
-        session = self._session(app_of(composition))
-        composed = canvas_of(session.control, composition, partial(_find, session))
-        (pending,) = session.requester.send_canvases(
-            composed.program,
-            [payload(None)],
-            SendOptions(key=key),
-            network=session.settings.network,
-            composed=composed,
-        )
+        with sending():
+            session = self._session(app_of(composition))
+            with needing_database(session.control, "a composition"):
+                composed = canvas_of(session.control, composition, partial(_find, session))
+                (pending,) = session.requester.send_canvases(
+                    composed.program,
+                    [payload(None)],
+                    SendOptions(key=key),
+                    network=session.settings.network,
+                    composed=composed,
+                )
         return Handle(session, pending, None, composition.result)
 
     async def asend_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
@@ -90,7 +94,7 @@ class ClusterDispatcher(Dispatcher):
 
     def send_stream(self, request: Request) -> Handle[Any]:
         """Send a call of a stream, whose worker reports new values at once."""
-        with within(timeout_seconds(request.timeout)):
+        with sending(), within(timeout_seconds(request.timeout)):
             record = _find(self._session(request.task.app), request.task)
             if not streams.is_stream(record):
                 raise streams.no_stream(record)
@@ -119,8 +123,10 @@ class ClusterDispatcher(Dispatcher):
             session.close()
 
     def _send_awaited(self, request: Request, *, may_block: bool = False) -> Handle[Any]:
-        task, session = request.task, self._session(request.task.app)
-        record = _find(session, task, is_awaited=True)
+        task = request.task
+        with sending():
+            session = self._session(task.app)
+            record = _find(session, task, is_awaited=True)
         if request.delay:
             return self.send(request)
         requester, payloads = session.requester, [payload_of(request)]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, cast
 
 from msgspec import structs
 
-from flowctl.clock import Clock, ClusterClock, SystemClock
+from flowctl.clock import Clock, ClusterClock, SystemClock, is_patient
 from flowctl.config import passwords
 from flowctl.config.settings import Settings
 from flowctl.errors import Denied, StateUnavailable
@@ -311,6 +311,15 @@ def _open_broker(
         from flowctl.broker.rabbit.address import is_by_network
 
         # Before `flowctl db migrate`, accounts of an earlier version read queues themselves.
-        if is_by_network(settings.broker) and store.requests.are_checked():
+        if is_by_network(settings.broker) and _are_requests_checked(store):
             return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker
+
+
+def _are_requests_checked(store: Store) -> bool:
+    try:
+        return store.requests.are_checked()
+    except StateUnavailable:
+        if is_patient():
+            raise
+        return True  # a forked sender opens the broker again, and needs it only to publish

@@ -16,7 +16,15 @@ from functools import partial
 from pathlib import Path
 from shutil import disk_usage
 
-from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec, Subscription
+from flowctl.broker.base import (
+    BRIDGED,
+    Broken,
+    Delivery,
+    Depth,
+    QueuePosition,
+    QueueSpec,
+    Subscription,
+)
 from flowctl.broker.embedded import queues as acts
 from flowctl.broker.embedded import rows as rows
 from flowctl.broker.embedded import sessions
@@ -36,7 +44,7 @@ from flowctl.broker.embedded.rows import NewMessage, Transaction
 from flowctl.broker.embedded.wire import pack
 from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
-from flowctl.clock import Clock, SystemClock, time_left
+from flowctl.clock import Clock, SystemClock, is_patient, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
@@ -83,12 +91,12 @@ class EmbeddedBroker:
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is on the disk."""
         posted, refused = encode_all(messages, _new_message)
-        self._writer.call(partial(_post, posted, refused), time_left(timeout))
+        self._writer.call(partial(_post, posted, refused), _publish_timeout(timeout))
 
     def publish_soon(self, messages: Sequence[Outgoing]) -> Future[None]:
         """Like `publish`, without waiting."""
         posted, refused = encode_all(messages, _new_message)
-        return self._writer.submit(partial(_post, posted, refused), time_left(30.0))
+        return self._writer.submit(partial(_post, posted, refused), _publish_timeout(30.0))
 
     def offer(self, outgoing: Outgoing) -> Outgoing | None:
         """Give a message directly to the only consumer of its queue; return what is left to publish."""
@@ -259,6 +267,10 @@ def _new_message(outgoing: Outgoing) -> NewMessage:
         properties=pack(message),
         body=message.body,
     )
+
+
+def _publish_timeout(most: float) -> float:
+    return time_left(most if is_patient() else min(most, BRIDGED))
 
 
 def _post(posted: Sequence[NewMessage], refused: dict[str, str], tx: Transaction) -> None:

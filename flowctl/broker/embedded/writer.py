@@ -31,7 +31,7 @@ from flowctl.broker.embedded.file import (
 from flowctl.broker.embedded.rows import Transaction
 from flowctl.broker.embedded.sessions import SessionWaker, sessions_folder, sessions_to_wake
 from flowctl.clock import Clock, time_left
-from flowctl.errors import BrokerUnavailable, FlowError
+from flowctl.errors import BrokerUnavailable, FlowError, Unsynced
 from flowctl.process.write_lock import Gate
 
 MAX_JOBS = 64
@@ -221,7 +221,11 @@ class Writer(FileUser):
         self._waker.ring(waiting)
         for act in tx.after:
             act()
-        self._sync(jobs)
+        try:
+            with translate_errors(self._path):
+                self._sync(jobs)
+        except BrokerUnavailable as error:
+            raise Unsynced(error.message, remedy=error.remedy) from error.__cause__
 
     def _write(self, jobs: list[Job]) -> tuple[Transaction, list[int]]:
         connection = self._begin()

@@ -33,7 +33,7 @@ from flowctl.broker.rabbit.read import forward_properties
 from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, declare
-from flowctl.clock import time_left
+from flowctl.clock import is_patient, time_left
 from flowctl.config.addresses import nodes_of
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
@@ -211,7 +211,8 @@ class RabbitBroker:
 
     def _read_depths(self, queues: Iterable[str]) -> dict[str, Depth]:
         names = list(queues)
-        return self._run(admin.depths(names), ANSWER + len(names) * EACH)
+        answer = ANSWER if is_patient() else LOOKUP
+        return self._run(admin.depths(names), answer + len(names) * EACH)
 
     def queues(self) -> list[str]:
         """Return the queues declared, consumed or queried by this object; AMQP has no listing."""
@@ -352,6 +353,8 @@ class RabbitBroker:
 
     def _run(self, script: Script[T], timeout: float = ANSWER) -> T:
         self._check_open()
+        if self._publisher.is_down and not is_patient() and not self._publish_link.connection:
+            raise self._publish_link.error()
         timeout = time_left(timeout)
         with self._admin_link.use() as link:
             link.wait(min(timeout, self._connect_timeout))

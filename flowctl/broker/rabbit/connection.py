@@ -42,6 +42,8 @@ STABLE_AFTER = 30.0
 """Seconds after which a connection counts as stable and earlier failures are forgotten."""
 NEXT_NODE = 0.5
 """Seconds without a connection after which the next node is tried as well."""
+SILENT_ROUND = 3.0
+"""Seconds after which `hurry` starts further attempts beside those without an answer."""
 _TICK = 5.0
 _ABORTED = re.compile(r"AMQPConnectionError: \('(.*)',\)")
 """How pika quotes the reason that `abort` was given."""
@@ -85,6 +87,7 @@ class RabbitConnection:
         self._loss = ConnectionLoss("not connected yet")
         self._failures = 0
         self._since = self._clock.monotonic()
+        self._round_began = self._since
         self._received = (0, 0.0)
         self._decided = Event()
         loop.on_crash.append(self.drop)
@@ -119,6 +122,21 @@ class RabbitConnection:
             self._loop.later(_TICK, self._tick)
             self._connect()  # last: if it fails, `drop` repeats only this
 
+    @property
+    def has_other_nodes(self) -> bool:
+        """Whether the URL names several nodes."""
+        return len(self._nodes) > 1
+
+    def hurry(self) -> float:
+        """Try to connect now instead of after a pause; return the seconds since the present attempts began."""
+        age = self._clock.monotonic() - self._round_began
+        is_due = self._timer is not None or age > SILENT_ROUND
+        if self.connection is not None or self.denied or not is_due:
+            return age
+        self._loop.forget(self._timer)
+        self._connect()
+        return 0.0
+
     def drop(self, why: str) -> None:
         """Abort the present connection, or attempt to connect, and open a new one."""
         if self.connection is not None:
@@ -147,6 +165,7 @@ class RabbitConnection:
 
     def _connect(self) -> None:
         self._timer = None
+        self._round_began = self._clock.monotonic()
         self._passwords_left = list(self._passwords())
         self._log_in()
 

@@ -3,17 +3,22 @@
 Callers submit batches; the loop's thread sends as much as the window allows and settles confirmed
 messages. Messages unconfirmed at the end of a connection may have arrived or not: they are sent
 again with the same ids, flagged as repeats, until the deadline of their batch.
+
+The batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that, it
+causes one attempt to connect, and fails with that attempt.
 """
 
 from __future__ import annotations
 
+import copy
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import Any
+from typing import Any, NamedTuple
 
 from pika import BasicProperties
 
+from flowctl.broker.base import BRIDGED
 from flowctl.broker.properties import PREFIX, check_short, encode_all, salvage, to_properties
 from flowctl.broker.rabbit.amqp.codec import (
     Confirm,
@@ -36,8 +41,8 @@ from flowctl.broker.rabbit.renewal import ChannelRenewal
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
-from flowctl.clock import SystemClock
-from flowctl.errors import BrokerUnavailable, PublishFailed
+from flowctl.clock import SystemClock, is_patient
+from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 
 WINDOW = 512
@@ -50,6 +55,10 @@ STUCK_AFTER = 30.0
 MAX_EMITTED = 256 * 1024
 """Maximum bytes of frames collected before they are passed to the socket."""
 _REOPEN = 0.2
+_LAST_ATTEMPT = 0.5
+"""Seconds for which an impatient batch waits for its attempt to connect."""
+_SLOWEST = 200_000
+"""Bytes per second for which the time of an impatient batch is extended."""
 
 
 class PublishBatch:
@@ -60,23 +69,51 @@ class PublishBatch:
         self.left = count
         self.reasons: dict[str, str] = {}
         self.timer: Any = None
+        self.is_patient = True
+        self.unanswered: dict[str, int] = {}
+        """By ID: how often a message was written without an answer of the broker."""
+        self._accepted: list[str] = []
 
     def record_result(self, message_id: str, reason: str = "") -> None:
         """Record the result of one message; the last one completes the future."""
         if reason:
             self.reasons[message_id] = reason
+            self.record_refusal(message_id)
+        else:
+            self.unanswered.pop(message_id, None)
+            self._accepted.append(message_id)
         self.left -= 1
         if self.left == 0:
             self.end(PublishFailed(self.reasons) if self.reasons else None)
 
-    def end(self, error: Exception | None) -> None:
-        """Complete the future, whatever is left."""
+    def record_refusal(self, message_id: str) -> None:
+        """Record that the last write of a message had no effect; an earlier one may have had."""
+        if self.unanswered.get(message_id):
+            self.unanswered[message_id] -= 1
+
+    def end(self, error: FlowError | None) -> None:
+        """Complete the future, whatever is left; the error names the accepted and unconfirmed messages."""
         if self.future.done():
             return
         if error is None:
             self.future.set_result(None)
-        else:
-            self.future.set_exception(error)
+            return
+        error = copy.copy(error)  # several batches may end with the same one
+        error.accepted = tuple(self._accepted)
+        error.unconfirmed = tuple(id_ for id_, writes in self.unanswered.items() if writes)
+        self.future.set_exception(error)
+
+
+class _Wait(NamedTuple):
+    """The wait of an impatient batch."""
+
+    batch: PublishBatch
+    began: float
+    timeout: float
+    silence: float
+    """Seconds without any confirm after which its connection counts as dead."""
+    confirms: int
+    """The number of confirms before it."""
 
 
 def late(link: RabbitConnection, left: int, timeout: float) -> BrokerUnavailable:
@@ -88,7 +125,8 @@ def late(link: RabbitConnection, left: int, timeout: float) -> BrokerUnavailable
             f"the broker accepts no messages now ({link.blocked})",
             remedy="free memory or disk space on the broker's host; publishing then continues",
         )
-    return BrokerUnavailable(f"{left} messages were not confirmed within {timeout:g} s")
+    were = "1 message was" if left == 1 else f"{left} messages were"
+    return BrokerUnavailable(f"{were} not confirmed within {timeout:.3g} s")
 
 
 class PendingMessage:
@@ -140,11 +178,16 @@ class Publisher:
         self._window: UnconfirmedPublishes[PendingMessage] = UnconfirmedPublishes(
             WINDOW, WINDOW_BYTES
         )
-        self._renewal: ChannelRenewal[PendingMessage] = ChannelRenewal(SystemClock())
+        self._clock = SystemClock()
+        self._renewal: ChannelRenewal[PendingMessage] = ChannelRenewal(self._clock)
         self._channel: Any = None
         self._ready = False
         self._accepted = False
         """Whether this connection has published: only then the broker announces an alarm on it."""
+        self._down_since: float | None = None
+        """The monotonic time since which impatient batches have found the broker unusable."""
+        self._overdue: set[PublishBatch] = set()
+        """The batches that end if the present attempt to connect fails."""
         self._confirms = 0
         self._watching = False
         self._on_answers: OnAnswers | None = None
@@ -155,7 +198,7 @@ class Publisher:
         self._frames_size = 0
         link.on_up.append(self._on_up)
         link.on_down.append(self._on_down)
-        link.on_blocked.append(self._pump)
+        link.on_blocked.append(self._resume)
 
     def submit(
         self, items: Sequence[PendingMessage], reasons: dict[str, str], timeout: float
@@ -174,6 +217,7 @@ class Publisher:
         if self._topology.by_network:
             for item in items:
                 item.exchange = self._topology.exchange_of(item.queue)
+        batch.is_patient = is_patient()
         self._loop.call(lambda: self._accept(batch, items, timeout))
         return batch.future
 
@@ -197,6 +241,16 @@ class Publisher:
         is_awaited = any(not item.dead for item in self._waiting)
         return not is_awaited and self._window.first(lambda item: not item.dead) is None
 
+    @property
+    def is_down(self) -> bool:
+        """Whether the broker is in an outage that impatient batches no longer bridge."""
+        since = self._down_since
+        return since is not None and self._clock.monotonic() >= since + BRIDGED - _LAST_ATTEMPT
+
+    @property
+    def _is_usable(self) -> bool:
+        return self._link.connection is not None and self._accepted and not self._link.blocked
+
     def _accept(self, batch: PublishBatch, items: Sequence[PendingMessage], timeout: float) -> None:
         self._link.open()
         if self._waiting_bytes > MAX_WAITING:
@@ -205,12 +259,47 @@ class Publisher:
         if self._link.denied:
             batch.end(self._link.error())
             return
-        batch.timer = self._loop.later(timeout, lambda: self._expire(batch, timeout))
         self._waiting.extend(items)
         self._waiting_bytes += sum(len(item.body) for item in items)
+        if batch.is_patient:
+            batch.timer = self._loop.later(timeout, lambda: self._expire(batch, timeout))
+        else:
+            allowed = BRIDGED + self._waiting_bytes / _SLOWEST
+            silence = allowed / 2 if self._link.has_other_nodes else allowed
+            now = self._clock.monotonic()
+            self._review(_Wait(batch, now, min(timeout, allowed), silence, self._confirms))
         self._pump()
 
+    def _review(self, wait: _Wait) -> None:
+        """End an impatient batch, or decide when to look at it again."""
+        if wait.batch.future.done():
+            return
+        age = self._clock.monotonic() - wait.began
+        is_silent = self._is_usable and self._confirms == wait.confirms and age >= wait.silence
+        pause = wait.timeout - age
+        if is_silent or not self._is_usable:
+            pause = min(pause, self._bridge_outage(wait))
+        elif age < wait.silence:
+            pause = min(pause, wait.silence - age, BRIDGED / 2)
+        if pause > 0:
+            wait.batch.timer = self._loop.later(pause, lambda: self._review(wait))
+        else:
+            self._expire(wait.batch, wait.timeout)
+        if is_silent:
+            self._link.drop(f"no confirm from the broker for {age:.0f} s")
+
+    def _bridge_outage(self, wait: _Wait) -> float:
+        """Return for how many more seconds a batch waits for an unusable broker."""
+        self._down_since = self._down_since or wait.began
+        if not self.is_down:
+            return self._down_since + BRIDGED - _LAST_ATTEMPT - self._clock.monotonic()
+        if self._link.blocked:
+            return 0.0
+        self._overdue.add(wait.batch)
+        return _LAST_ATTEMPT - self._link.hurry()
+
     def _expire(self, batch: PublishBatch, timeout: float) -> None:
+        self._overdue.discard(batch)
         if not batch.future.done():
             batch.end(late(self._link, batch.left, timeout))
         # While the broker is unavailable nothing is sent that would remove them: they would accumulate.
@@ -229,6 +318,12 @@ class Publisher:
     def _on_accepted(self, connection: Any) -> None:
         if connection is self._link.connection:
             self._accepted = True
+            self._resume()
+
+    def _resume(self) -> None:
+        if self._is_usable:
+            self._down_since = None
+            self._overdue.clear()
             self._pump()
 
     def _on_channel(self, channel: Any) -> None:
@@ -260,6 +355,8 @@ class Publisher:
         self._take_back()
         if self._link.denied:
             self.stop(self._link.error())
+        for batch in list(self._overdue):
+            self._expire(batch, BRIDGED)
 
     def _on_channel_closed(self, channel: Any, error: Exception) -> None:
         if channel is not self._channel:
@@ -276,9 +373,11 @@ class Publisher:
     def _deny(self, text: str) -> None:
         """Fail the messages for the exchange that the broker refused: retrying does not help."""
         exchange = refused_name(text)
-        for item in self._waiting:
-            if item.exchange == exchange:
-                item.batch.end(permission_error(text))
+        refused = [item for item in self._waiting if item.exchange == exchange]
+        for item in refused:
+            item.batch.record_refusal(item.id)
+        for item in refused:
+            item.batch.end(permission_error(text))
 
     def _reopen(self, connection: Any) -> None:
         # Not on a new connection: it may be opening its own channel, and two would stall this one.
@@ -311,6 +410,8 @@ class Publisher:
         if not self._watching:
             self._watch()
         self._window.add(item, len(item.body))
+        unanswered = item.batch.unanswered
+        unanswered[item.id] = unanswered.get(item.id, 0) + 1
         self._frames.append(self._encode_frames(item))
         self._frames_size += len(self._frames[-1])
         if self._frames_size > MAX_EMITTED:
@@ -366,7 +467,9 @@ class Publisher:
             elif not confirm.is_refused:
                 self._renewal.working.add(item.queue)
                 self._finish(item)
-            elif not self._renewal.holds(item.queue, item):
+            elif self._renewal.holds(item.queue, item):
+                item.batch.record_refusal(item.id)
+            else:
                 self._finish(item, self._topology.why_refused(item.queue))
         if self._renewal.is_requested:
             self._ready = False

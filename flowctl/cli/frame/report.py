@@ -31,6 +31,9 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
     if isinstance(error, RecipeError):
         details = {"problems": [_problem(problem) for problem in error.problems]}
         lines = [_line(error.source, problem) for problem in error.problems]
+    if error.outcomes:
+        details["may_be_accepted"] = error.may_be_accepted
+        details["unconfirmed"] = error.unconfirmed
     remedy = error.remedy or _listing_of(error)
     _print_error(type(error).__name__, code, error.message, remedy, words, details, lines)
     return code

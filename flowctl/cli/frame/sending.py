@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 
 from flowctl.cli.frame import piping
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.payloads import Form
 from flowctl.clock import Clock
-from flowctl.errors import InvalidInput, PublishFailed
+from flowctl.errors import FlowError, InvalidInput, PublishFailed
 from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.render.basics.table import Document
 from flowctl.services.calls import balancing, canvases
+from flowctl.services.cluster.outages import LastKnown, sending
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
 
@@ -35,22 +37,38 @@ class Sender:
     broadcast: bool = False
     sent: int = 0
     _last_ids: tuple[str, ...] = ()
+    _targets: LastKnown[balancing.SendTarget] = field(default_factory=LastKnown)
 
     def send(self, payloads: Sequence[Payload]) -> None:
         """Send payloads, and show their calls; also those that a queue accepted before it refused others."""
-        if self.canvas is None:
-            self._send_to_sockets(payloads)
-        else:
-            network = self.control.settings.network
-            ids = canvases.send(
-                self.control, self.canvas, payloads, self.options, network=network, first=self.sent
-            )
-            self.show([{"id": call_id} for call_id in ids])
+        try:
+            with sending(self.control, len(payloads)):
+                if self.canvas is None:
+                    self._send_to_sockets(payloads)
+                else:
+                    self._send_canvases(self.canvas, payloads)
+        except FlowError as error:
+            if self.sent:
+                # Earlier batches make it a partial success, which has its own exit code.
+                error.accepted = error.accepted or self._last_ids
+                earlier = plural(self.sent, "line")
+                error.reword(f"after {earlier} sent: {error.message}")
+            raise
         self.sent += len(payloads)
+
+    def _send_canvases(self, canvas: Node, payloads: Sequence[Payload]) -> None:
+        network = self.control.settings.network
+        ids = canvases.send(
+            self.control, canvas, payloads, self.options, network=network, first=self.sent
+        )
+        self._last_ids = tuple(ids[-1:])
+        self.show([{"id": call_id} for call_id in ids])
 
     def _send_to_sockets(self, payloads: Sequence[Payload]) -> None:
         # Looked up for each batch: the network may change while the input is open.
-        control, target = self.control, piping.target_of(self.control, self.address)
+        control = self.control
+        look_up = partial(piping.target_of, control, self.address)
+        target = self._targets.read(control, self.address, look_up, "the first send")
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one socket", remedy="name the socket")
         ids = target.ids(control, self.options, range(self.sent, self.sent + len(payloads)))
@@ -59,12 +77,10 @@ class Sender:
                 sent = balancing.broadcast(control, target.sockets, payloads, self.options)
             else:
                 sent = balancing.send(control, target.sockets, payloads, self.options, ids=ids)
-        except PublishFailed as error:
-            if len(target.sockets) == 1:
+        except FlowError as error:
+            if len(target.sockets) == 1 and (error.accepted or isinstance(error, PublishFailed)):
                 name = target.sockets[0].name
                 self.show([{"id": call_id, "socket": name} for call_id in error.accepted])
-            # Earlier batches make it a partial success, which has its own exit code.
-            error.accepted = error.accepted or self._last_ids
             raise
         self._last_ids = tuple(call_id for call_id, _ in sent[-1:])
         self.show([{"id": call_id, "socket": socket.name} for call_id, socket in sent])

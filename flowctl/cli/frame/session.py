@@ -14,10 +14,12 @@ from pathlib import Path
 import typer
 
 from flowctl.cli.frame.flags import Flags
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, Refused
 from flowctl.services.control import Control, open_control
+from flowctl.services.records import send_warnings
 from flowctl.text import texts
 
 CONNECT_TIMEOUT = 4.0
@@ -62,6 +64,7 @@ class Session:
             self.settings.paths.make()
         with (
             within(timeout or None),
+            send_warnings.shown_by(lambda text: write_stderr(f"warning: {text}\n")),
             open_control(self.settings, name="flowctl", connect_timeout=CONNECT_TIMEOUT) as control,
         ):
             if prepare:

@@ -52,7 +52,7 @@ def add(
         expires_at=now + timedelta(seconds=lifetime) if lifetime else None,
     )
     token = callers.limited_to(control, token, sockets)
-    control.store.tokens.add(token, _digest(secret))
+    control.store.tokens.add(token, digest(secret))
     change_log.note(
         control,
         "add",
@@ -88,13 +88,19 @@ def check(control: Control, secret: str) -> Token:
         Denied: there is none, or it has expired.
     """
     # The secret is random and long: a fast hash is as safe as a slow one.
-    token = control.store.tokens.find(_digest(secret)) if secret.startswith(PREFIX) else None
+    token = control.store.tokens.find(digest(secret)) if secret.startswith(PREFIX) else None
     if token is None:
         raise Denied("the token is not valid", remedy="create one: flowctl token add")
-    if token.expires_at is not None and token.expires_at <= control.clock.now():
-        raise Denied(f"token {token.name} has expired", remedy="create another: flowctl token add")
+    refuse_expired(control, token)
     return token
 
 
-def _digest(secret: str) -> str:
+def refuse_expired(control: Control, token: Token) -> None:
+    """Raise `Denied` if a token has expired."""
+    if token.expires_at is not None and token.expires_at <= control.clock.now():
+        raise Denied(f"token {token.name} has expired", remedy="create another: flowctl token add")
+
+
+def digest(secret: str) -> str:
+    """Return the hash by which the token with this secret is stored."""
     return sha256(secret.encode(errors="surrogateescape")).hexdigest()

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct, structs
 
-from flowctl.errors import InvalidInput
+from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Payload, SendOptions
 from flowctl.model.ids import CallId, call_ids, new_id
 from flowctl.model.networks.flow import Socket
@@ -95,10 +95,15 @@ def send(
     """
     chosen = balance(control, targets, len(payloads))
     ids = ids or call_ids("", "", range(len(payloads)))
+    accepted: list[CallId] = []
     for target in targets:
         mine = [index for index, socket in enumerate(chosen) if socket is target]
         some, some_ids = [payloads[index] for index in mine], [ids[index] for index in mine]
-        calls.send(control, target, some, options, ids=some_ids)
+        try:
+            accepted += calls.send(control, target, some, options, ids=some_ids)
+        except FlowError as error:
+            error.note_send(ids, accepted)
+            raise
     return list(zip(ids, chosen, strict=True))
 
 
@@ -114,8 +119,14 @@ def broadcast(
         PublishFailed: a queue refused some.
     """
     options = structs.replace(options, run_id=options.run_id or new_id())
-    return [
-        (call_id, target)
-        for target in targets
-        for call_id in calls.send(control, target, payloads, options)
-    ]
+    positions = range(len(payloads))
+    ids = [keys.ids_of_send(control, target, options, positions) for target in targets]
+    sent: list[tuple[CallId, Socket]] = []
+    for target, own in zip(targets, ids, strict=True):
+        try:
+            calls.send(control, target, payloads, options, ids=own)
+        except FlowError as error:
+            error.note_send([id_ for some in ids for id_ in some], [id_ for id_, _ in sent])
+            raise
+        sent += [(call_id, target) for call_id in own]
+    return sent

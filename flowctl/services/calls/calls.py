@@ -12,6 +12,7 @@ from msgspec import Struct, structs
 from flowctl.clock import within
 from flowctl.errors import (
     CallFailed,
+    FlowError,
     InvalidInput,
     NotFound,
     Refused,
@@ -37,6 +38,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
+from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control
 from flowctl.services.queues import stored_calls
 from flowctl.services.records import keys
@@ -120,8 +122,9 @@ def send(
         PublishFailed: the queue refused some.
         Refused: the key belongs to a cancelled call, so nothing would run.
     """
-    made = messages(control, socket, payloads, options, ids=ids)
-    send_messages(control, socket, made, options.delay)
+    with sending(control, len(payloads)):
+        made = messages(control, socket, payloads, options, ids=ids)
+        send_messages(control, socket, made, options.delay)
     return [message.id for message in made]
 
 
@@ -130,7 +133,23 @@ def send_messages(control: Control, socket: Socket, made: Sequence[Message], del
     check = reuse_key(control, socket, made, delay=delay)
     if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
         raise cancelled_key(check.cancelled[0])
-    publish(control, socket, check.to_send, delay=delay)
+    try:
+        publish(control, socket, check.to_send, delay=delay)
+    except FlowError as error:
+        published = {message.id for message in check.to_send}
+        ids = [message.id for message in made]
+        error.note_send(ids, [id_ for id_ in ids if id_ not in published])
+        raise
+    compare_keyed(control, socket, made, delay)
+
+
+def compare_keyed(control: Control, socket: Socket, sent: Sequence[Message], delay: float) -> None:
+    """Warn if the keys of accepted messages have been used with other arguments."""
+    if sent and sent[0].keyed:
+        from flowctl.model.calls.keyed_inputs import fingerprints_of_send  # their imports take time
+        from flowctl.services.records import repeated_keys
+
+        repeated_keys.check(control, socket.network, fingerprints_of_send(sent), delay=delay)
 
 
 def cancelled_key(call_id: CallId) -> Refused:
@@ -167,6 +186,8 @@ def reuse_key(
         unrun = {call.id for call in ended if call.is_unrun and not _has_waited(call)}
         if again := sorted(unrun - cancelled):
             traffic.retries.restore(again, sent_at=made[0].sent_at)
+            with suppress(StateDenied):  # the worker replaces them in any case
+                traffic.keys.forget_inputs(socket.network, again)
         ran = {call.id: call.status for call in ended if call.id not in unrun}
         repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
         # A failure in a cancelled run can no longer be retried.

@@ -7,12 +7,19 @@ sender fails: the scheduler publishes the remaining messages from the outbox.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime
 
 from msgspec import Struct
 
 from flowctl.clock import time_left
-from flowctl.errors import BrokerUnavailable, InvalidInput, PublishFailed
+from flowctl.errors import (
+    BrokerUnavailable,
+    InvalidInput,
+    PublishFailed,
+    StateUnavailable,
+    Unavailable,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     DEEPEST,
@@ -28,6 +35,7 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprint_of_canvas
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
     Message,
@@ -48,10 +56,11 @@ from flowctl.recipe.syntax import expression
 from flowctl.services import object_names
 from flowctl.services.calls import publishing
 from flowctl.services.calls.calls import cancelled_key, sendable
+from flowctl.services.cluster.outages import committing, needing_database, sending
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from flowctl.services.records import canvas_keys, keys
+from flowctl.services.records import canvas_keys, keys, repeated_keys
 
 MOST_NODES = 100_000
 """The maximum number of nodes of a tree; a segment makes many calls with one node."""
@@ -66,7 +75,8 @@ class Begun(Struct, frozen=True):
     expects_reply: bool = False
     """Whether the outcomes are sent to the caller."""
     tags: Sequence[TagRow] = ()
-    is_keyed: bool = False
+    inputs: Fingerprints = {}
+    """Empty without a key."""
 
     def ids(self) -> list[CallId]:
         """Return the calls that represent each canvas as a whole."""
@@ -92,8 +102,9 @@ def send(
         NotFound: there is no such socket.
         Refused: the key belongs to a cancelled canvas, or to other work.
     """
-    begun = prepare(control, program, payloads, options, network=network, first=first)
-    start(control, begun)
+    with sending(control, len(payloads)), needing_database(control, "a canvas"):
+        begun = prepare(control, program, payloads, options, network=network, first=first)
+        start(control, begun)
     return begun.ids()
 
 
@@ -154,12 +165,14 @@ def prepare(
     ]
     roots = [Message.first(id_, NULL, options) for id_ in ids] if options.tags else []
     tags = [row for root in roots for row in given_rows(root, home, name)]
+    keyed = zip(ids, payloads, strict=True) if options.key else ()
+    inputs = {id_: fingerprint_of_canvas(program, payload) for id_, payload in keyed}
     return Begun(
         tuple(made),
         tuple(known),
         expects_reply=bool(reply_to),
         tags=tags,
-        is_keyed=bool(options.key),
+        inputs=inputs,
     )
 
 
@@ -170,16 +183,25 @@ def start(control: Control, begun: Begun) -> Committed:
         Refused: their key belongs to cancelled canvases, or to other work.
     """
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
-    ended = control.store.traffic.calls.ended_calls(begun.ids()) if begun.is_keyed else []
+    ended = control.store.traffic.calls.ended_calls(begun.ids()) if begun.inputs else []
     if len(ended) == len(begun.items) > 0 and all(_is_cancelled(control, call) for call in ended):
         raise cancelled_key(ended[0].id)
-    if begun.is_keyed and begun.items:
-        canvas_keys.check(control, begun.ids()[0], begun.sockets)
+    has_same_steps = bool(begun.inputs) and canvas_keys.check(
+        control, begun.ids()[0], begun.sockets
+    )
     if begun.tags:  # the commit waits for the disk
         control.store.tags.add_ahead(begun.tags, control.clock.now())
-    committed = control.store.traffic.recorder.commit(begun.items)
+    try:
+        with committing(control, begun.ids()):
+            committed = control.store.traffic.recorder.commit(begun.items)
+    except StateUnavailable as error:
+        error.note_send(begun.ids())
+        raise
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
-    _publish(control, first_steps, begun.sockets)
+    with suppress(Unavailable):  # they are accepted, and in the outbox
+        _publish(control, first_steps, begun.sockets)
+    if has_same_steps:
+        repeated_keys.check(control, begun.items[0].call.network, begun.inputs)
     return committed
 
 

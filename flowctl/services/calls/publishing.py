@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Future
@@ -15,13 +16,20 @@ from flowctl.errors import (
     BrokerDenied,
     BrokerUnavailable,
     Denied,
+    FlowError,
     PublishFailed,
     StateDenied,
     Unavailable,
+    Unsynced,
 )
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import DAEMONS, LIMITED, Right, Role
 from flowctl.model.networks.flow import Socket
+from flowctl.services.cluster.outages import (
+    committing,
+    needing_database,
+    sending,
+)
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.system.backoff import Backoff
@@ -57,8 +65,24 @@ def publish(
     message `may_be_offered` to its consumer, this also returns when its outcome is recorded.
 
     Raises:
-        PublishFailed: the queue refused some; `accepted` names those that it took.
+        PublishFailed: the queue refused some. This and all other errors have the `outcomes` of the messages.
     """
+    with sending(control, len(made)):
+        try:
+            _publish_with_tags(control, socket, made, delay, meanwhile, may_be_offered)
+        except FlowError as error:
+            error.note_send([message.id for message in made])
+            raise
+
+
+def _publish_with_tags(
+    control: Control,
+    socket: Socket,
+    made: Sequence[Message],
+    delay: float,
+    meanwhile: Callable[[], object] | None,
+    may_be_offered: bool,
+) -> None:
     control.may_send(socket.network, socket.name)
     _prepare_urgency(control, socket, made)
     if not (made and (made[0].tags or socket.spec.tags)):
@@ -73,7 +97,7 @@ def publish(
                 control, socket, made[start : start + size], delay, meanwhile
             ) as some:
                 _deliver(control, socket, some, delay, meanwhile, may_be_offered)
-        except PublishFailed as error:
+        except FlowError as error:
             error.accepted = (*(message.id for message in made[:start]), *error.accepted)
             raise
 
@@ -91,26 +115,44 @@ def _deliver(
         _set_timers(control, outgoing)
         return
     outgoing = _offer(control, outgoing) if may_be_offered else outgoing
+    progress = _Progress(control)
+    if may_be_offered and outgoing and outgoing[0].message.again:  # its consumer may have got it
+        progress.unconfirmed.add(outgoing[0].message.id)
     try:
-        reasons, left = _publish_batches(control, outgoing, meanwhile)
-    except BrokerDenied:
-        _refuse_without_right(control, socket.network)
+        _publish_all(control, socket, outgoing, progress, meanwhile)
+    except FlowError as error:
+        ids = [message.id for message in made]
+        error.accepted = tuple(id_ for id_ in ids if id_ in progress.accepted)
+        doubtful = progress.unconfirmed - progress.accepted
+        error.unconfirmed = tuple(id_ for id_ in ids if id_ in doubtful)
+        if isinstance(error, BrokerDenied) and not error.may_be_accepted:
+            _refuse_without_right(control, socket.network)
         raise
-    if "unroutable" in reasons.values():
+
+
+def _publish_all(
+    control: Control,
+    socket: Socket,
+    outgoing: Sequence[Outgoing],
+    progress: _Progress,
+    meanwhile: Callable[[], object] | None,
+) -> None:
+    progress.publish(outgoing, meanwhile)
+    if "unroutable" in progress.reasons.values():
         # Nobody has used the queue yet. It is made only now, as it nearly always is there.
-        queues.declare(control, queues.socket_specs(socket))
-        reasons, left = _republish(control, outgoing, reasons, left, ("unroutable",))
+        # Not in an outage, in which the socket may be one that was removed since it was read.
+        with needing_database(control, f"{socket.name} has no queue, and to create it"):
+            queues.declare(control, queues.socket_specs(socket))
+        progress.repeat(outgoing, ("unroutable",))
     # RabbitMQ refuses messages while another process creates the queue, exactly as if it were full.
-    if _is_refused(reasons) and not socket.spec.queue.max_length:
+    if _is_refused(progress.reasons) and not socket.spec.queue.max_length:
         # The first attempt was made above.
         for _ in islice(poll(_CREATION_PAUSES, attempts=5, timeout=until_deadline()), 1, None):
-            reasons, left = _republish(control, outgoing, reasons, left, FULL)
-            if not _is_refused(reasons):
+            progress.repeat(outgoing, FULL)
+            if not _is_refused(progress.reasons):
                 break
-    if reasons:
-        unpublished = reasons.keys() | {sent.message.id for sent in left}
-        accepted = tuple(message.id for message in made if message.id not in unpublished)
-        raise PublishFailed(reasons, accepted=accepted)
+    if progress.reasons:
+        raise PublishFailed(progress.reasons)
 
 
 def _prepare_urgency(control: Control, socket: Socket, made: Sequence[Message]) -> None:
@@ -136,8 +178,10 @@ def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
     _, reasons = encode_all(outgoing, lambda delayed: to_properties(delayed.message))
     if reasons:
         raise PublishFailed(reasons)
+    ids = [delayed.message.id for delayed in outgoing]
     try:
-        control.store.timers.add(outgoing)
+        with needing_database(control, "a delay"), committing(control, ids):
+            control.store.timers.add(outgoing)
     except StateDenied:
         _refuse_without_right(control, queues.network_of(outgoing[0].queue))
         raise
@@ -149,20 +193,6 @@ def _offer(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
         return outgoing
     left = control.broker.offer(outgoing[0])
     return [] if left is None else [left]
-
-
-def _republish(
-    control: Control,
-    outgoing: Sequence[Outgoing],
-    reasons: dict[str, str],
-    left: Sequence[Outgoing],
-    temporary: Collection[str],
-) -> tuple[dict[str, str], Sequence[Outgoing]]:
-    """Repeat the messages that were refused for a temporary reason; return the same as `_publish_batches`."""
-    again = [sent for sent in outgoing if reasons.get(sent.message.id) in temporary]
-    others = {id_: why for id_, why in reasons.items() if why not in temporary}
-    refused, untried = _publish_batches(control, again if others else [*again, *left])
-    return refused | others, [*untried, *(left if others else ())]
 
 
 def _refuse_without_right(control: Control, network: str) -> None:
@@ -177,37 +207,70 @@ def _refuse_without_right(control: Control, network: str) -> None:
         )
 
 
-def _publish_batches(
-    control: Control, outgoing: Sequence[Outgoing], meanwhile: Callable[[], object] | None = None
-) -> tuple[dict[str, str], Sequence[Outgoing]]:
-    """Publish in batches until one is refused; return the reasons, and the messages not sent."""
-    under_way: deque[Future[None]] = deque()
-    reasons: dict[str, str] = {}
-    begin = 0
-    while under_way or (begin < len(outgoing) and not reasons):
-        if begin < len(outgoing) and len(under_way) < AHEAD and not reasons:
-            under_way.append(control.broker.publish_soon(outgoing[begin : begin + BATCH]))
-            begin += BATCH
-        elif meanwhile is not None:
-            meanwhile()
-            meanwhile = None
-        else:
-            reasons |= _await_refusals(under_way.popleft())
-    return reasons, outgoing[begin:]
+class _Progress:
+    """Publishes messages in batches, and knows what has become of each."""
 
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self.accepted: set[str] = set()
+        self.unconfirmed: set[str] = set()
+        self.reasons: dict[str, str] = {}
+        """Why the queue has refused messages, by ID."""
 
-def _await_refusals(batch: Future[None]) -> dict[str, str]:
-    """Wait until a batch is confirmed; return the reasons for refused messages.
+    def publish(
+        self, outgoing: Sequence[Outgoing], meanwhile: Callable[[], object] | None = None
+    ) -> None:
+        """Publish until a batch fails, and wait for all that are under way.
 
-    Raises:
-        BrokerUnavailable: that did not happen in time.
-    """
-    timeout = time_left(PUBLISH_TIMEOUT) + GRACE
-    try:
-        batch.result(timeout)
-    except PublishFailed as error:
-        return error.reasons
-    except TimeoutError as error:
-        batch.cancel()
-        raise BrokerUnavailable(f"the broker did not confirm within {timeout:g} s") from error
-    return {}
+        Raises:
+            FlowError: the error of the first batch that failed for another reason than a refusal.
+        """
+        under_way: deque[tuple[Sequence[Outgoing], Future[None]]] = deque()
+        errors: list[FlowError] = []
+        begin = 0
+        while under_way or (begin < len(outgoing) and not errors):
+            if begin < len(outgoing) and len(under_way) < AHEAD and not errors:
+                batch = outgoing[begin : begin + BATCH]
+                begin += BATCH
+                try:
+                    under_way.append((batch, self._control.broker.publish_soon(batch)))
+                except FlowError as error:
+                    errors.append(error)
+            elif meanwhile is not None:
+                meanwhile()
+                meanwhile = None
+            elif failure := self._await_batch(*under_way.popleft()):
+                errors.append(failure)
+        for failure in errors:
+            if not isinstance(failure, PublishFailed):
+                raise failure
+
+    def repeat(self, outgoing: Sequence[Outgoing], temporary: Collection[str]) -> None:
+        """Publish the messages that were refused for a temporary reason; without other refusals, also the untried."""
+        again = {id_ for id_, why in self.reasons.items() if why in temporary}
+        self.reasons = {id_: why for id_, why in self.reasons.items() if id_ not in again}
+        if not self.reasons:
+            again = {sent.message.id for sent in outgoing} - self.accepted
+        self.publish([sent for sent in outgoing if sent.message.id in again])
+
+    def _await_batch(self, batch: Sequence[Outgoing], confirm: Future[None]) -> FlowError | None:
+        """Wait until a batch is confirmed; return its error."""
+        ids = [sent.message.id for sent in batch]
+        timeout = time_left(PUBLISH_TIMEOUT) + GRACE
+        try:
+            confirm.result(timeout)
+        except PublishFailed as error:
+            self.reasons |= error.reasons
+            self.accepted.update(id_ for id_ in ids if id_ not in error.reasons)
+            self.unconfirmed.update(error.unconfirmed)
+            return error
+        except FlowError as error:
+            self.accepted.update(error.accepted)
+            self.unconfirmed.update(ids if isinstance(error, Unsynced) else error.unconfirmed)
+            return copy.copy(error)  # the sends of other threads may have the same one
+        except TimeoutError:
+            confirm.cancel()
+            self.unconfirmed.update(ids)
+            return BrokerUnavailable(f"the broker did not confirm within {timeout:g} s")
+        self.accepted.update(ids)
+        return None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from itertools import count, takewhile
 from typing import TypeVar
@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from flowctl.broker.replies import TIMES, read_reply, reply_message
 from flowctl.clock import until_deadline, within
-from flowctl.errors import NotFound, TimedOut
+from flowctl.errors import NotFound, TimedOut, Unavailable
 from flowctl.forking import ProcessBound
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.canvas import Composed, Node
@@ -33,6 +33,7 @@ from flowctl.services.calls import calls, canvases, publishing, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.cluster import health
+from flowctl.services.cluster.outages import needing_database, sending
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 from flowctl.system.backoff import Backoff
@@ -145,7 +146,7 @@ class PendingCall:
         on_change: Callable[[str], None] | None = None,
     ) -> T:
         """Like `wait`, until `look` returns something; it is called after each reply, and at intervals."""
-        with within(timeout):
+        with within(timeout), self._noting_acceptance():
             for pause in self._pauses():
                 self._received.wait(min(pause, until_deadline()))
                 self._received.clear()
@@ -183,7 +184,7 @@ class PendingCall:
                 loop.call_soon_threadsafe(received.set)
 
         self._wakes.append(wake)
-        with within(timeout):
+        with within(timeout), self._noting_acceptance():
             try:
                 for pause in self._pauses():
                     if self.answer is None and not self._received.is_set():
@@ -198,6 +199,20 @@ class PendingCall:
             finally:
                 self._wakes.remove(wake)
             raise await asyncio.to_thread(self._late, control, timeout)
+
+    @contextmanager
+    def _noting_acceptance(self) -> Iterator[None]:
+        """Let an error of the wait report that the calls continue; one of `call` looks like that of its send."""
+        try:
+            yield
+        except Unavailable as error:
+            if self._is_sent:
+                error.note_send(self.ids, self.ids)
+            raise
+        except TimedOut as error:
+            if self._is_sent:
+                error.accepted = self.ids
+            raise
 
     def _pauses(self) -> Iterator[float]:
         yield from takewhile(lambda _: self.expects_reply, map(SLOW_POLL.delay, count(1)))
@@ -281,6 +296,19 @@ class Requester(ProcessBound):
         Raises:
             PublishFailed: the queue refused some.
         """
+        with sending(self._control, len(payloads)):
+            return self._send(socket, payloads, options, ids, times, will_wait=will_wait)
+
+    def _send(
+        self,
+        socket: Socket,
+        payloads: Sequence[Payload],
+        options: SendOptions,
+        ids: Sequence[CallId],
+        times: CallTimes | None,
+        *,
+        will_wait: bool,
+    ) -> PendingCall:
         if isinstance(socket, EntrySocket):
             calls.refuse_unrecorded(self._control, socket)
             if times is not None:
@@ -293,25 +321,24 @@ class Requester(ProcessBound):
         pending = PendingCall(
             [message.id for message in messages], expects_reply=True, socket=socket
         )
-        messages = list(
-            calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
-        )
+        to_send = calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
         pending.times = times
         self._remember([pending])
         if times is not None:
-            messages = [replace(message, extra={TIMES: "yes"}) for message in messages]
+            to_send = [replace(message, extra={TIMES: "yes"}) for message in to_send]
             times.sent = self._control.clock.monotonic()
         meanwhile = pending.pause if will_wait else None
         publishing.publish(
             self._control,
             socket,
-            messages,
+            to_send,
             delay=options.delay,
             meanwhile=meanwhile,
             may_be_offered=will_wait and not socket.spec.stream,  # its first reply is no outcome
         )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
+        calls.compare_keyed(self._control, socket, messages, options.delay)
         return pending
 
     def send_each(
@@ -349,20 +376,23 @@ class Requester(ProcessBound):
             InvalidInput: the tree cannot be, or it is too large.
             NotFound: there is no such socket.
         """
-        self._listen()  # before the first message that expects a reply
-        begun = canvases.prepare(
-            self._control,
-            program,
-            payloads,
-            options,
-            network=network,
-            expects_reply=True,
-            composed=composed,
-        )
-        has_address = begun.expects_reply
-        pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]
-        self._remember(pending_calls)
-        for _, answer in canvases.start(self._control, begun).answers:
+        control = self._control
+        with sending(control, len(payloads)), needing_database(control, "a canvas"):
+            self._listen()  # before the first message that expects a reply
+            begun = canvases.prepare(
+                control,
+                program,
+                payloads,
+                options,
+                network=network,
+                expects_reply=True,
+                composed=composed,
+            )
+            has_address = begun.expects_reply
+            pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]
+            self._remember(pending_calls)
+            committed = canvases.start(control, begun)
+        for _, answer in committed.answers:
             self._open[answer.id].receive(answer)
         return pending_calls
 

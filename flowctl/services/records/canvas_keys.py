@@ -13,13 +13,13 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Step, nodes
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
-from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.services.control import Control
+from flowctl.services.records import send_warnings
 from flowctl.text.formatting import first_of
 
 
-def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> None:
-    """Compare a send with an earlier one that has its ID; warn if only one of them has further steps.
+def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
+    """Return whether no earlier send with this ID calls other sockets; warn if only one has further steps.
 
     Such a send may be a repeat: its list may have shrunk, or records of the earlier one may be missing.
 
@@ -31,13 +31,14 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> None:
         if control.store.traffic.calls.find([call_id]):
             earlier = _queues_of_steps(control, call_id)
     if earlier == own:
-        return
+        return True
     tasks = first_of(sorted(name.partition(".")[2] for name in earlier)) if earlier else "no task"
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
     remedy = "all compositions and canvases of a network share their keys; name the work in the key"
     if earlier - own and own - earlier:
         raise Refused(message, remedy=remedy)
-    warn_sender(f"{message}; {remedy}")
+    send_warnings.warn(f"{message}; {remedy}")
+    return False
 
 
 def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:

@@ -27,6 +27,7 @@ from flowctl.portable.formats.references import (
 )
 from flowctl.portable.formats.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
 from flowctl.portable.formats.value_formats import FORMATS
+from flowctl.services.cluster.outages import needing_database
 from flowctl.services.control import Control
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
@@ -55,10 +56,11 @@ def store_payloads(
         ]
         if files := sorted(Path(folder).iterdir()):
             control.may_send(network, socket)
-            url = _reachable_store(control)
-            with transfers.renewing(control, lambda: [file.stem for file in files]):
-                for file in files:
-                    _put(control, url, network, file)
+            with needing_database(control, "a large value"):
+                url = _reachable_store(control)
+                with transfers.renewing(control, lambda: [file.stem for file in files]):
+                    for file in files:
+                        _put(control, url, network, file)
     return written
 
 

@@ -6,8 +6,8 @@ from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound
 from flowctl.model.cluster.access import Token
-from flowctl.state.db.database import Repository, reading, writing
-from flowctl.state.db.rows import delete, insert, load, update
+from flowctl.state.db.database import Repository, reading, snapshot, writing
+from flowctl.state.db.rows import delete, insert, load, select, update
 from flowctl.state.db.tables import TokenRow
 
 
@@ -23,6 +23,12 @@ class Tokens(Repository):
     def find(self, digest: str) -> Token | None:
         """Return the token whose secret has this hash, expired or not."""
         return next(iter(load(self.database, Token, TokenRow, TokenRow.digest == digest)), None)
+
+    @snapshot
+    def by_digest(self) -> dict[str, Token]:
+        """Return all tokens by the hashes of their secrets."""
+        digests = dict(select(self.database, [TokenRow.name, TokenRow.digest]))
+        return {digests[token.name]: token for token in self.list_tokens()}
 
     @writing
     def add(self, token: Token, digest: str) -> None:

@@ -29,6 +29,7 @@ from flowctl.state.calls.call_conditions import (
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.left_values import delete_values
+from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
@@ -489,6 +490,8 @@ class Calls(Repository):
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
         gone = delete(self.database, CallRow, CallRow.id.in_(ids))
         forget_tags(self.database, {row[4] for row in rows})
+        for network in sorted({row[1] for row in rows}):
+            forget_inputs(self.database, network, [row[0] for row in rows if row[1] == network])
         return gone
 
 

@@ -2,25 +2,36 @@
 
 The ID of a call follows from its key, and workers drop every message with a cancelled ID. So the next call
 with the key gets an ID that is derived from the cancelled one, and a row leads from the first ID to it.
+
+The fingerprint of the input of each call with a key is an entry in `task_entry`. It exists while the call is
+only queued, and accounts with hidden payloads cannot read it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
 from uuid import UUID
 
 from peewee import SQL, fn
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.keyed_inputs import Fingerprints
 from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id
 from flowctl.model.states import CallStatus
+from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.portable.tasks.derived_ids import is_keyed_id
-from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
-from flowctl.state.db.database import Repository, idempotent_writing, reading
+from flowctl.state.db.bulk_sql import Row, chunks, insert_rows, look_up, upsert
+from flowctl.state.db.database import (
+    Database,
+    Repository,
+    idempotent_writing,
+    reading,
+    telemetry_writing,
+)
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, select
-from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow
+from flowctl.state.db.traffic_tables import CallRow, ReusedKeyRow, TaskEntryRow
 
 _KEPT = timedelta(days=90)
 """After the due time of a call without a record; a cancellation is kept as long."""
@@ -30,6 +41,9 @@ _DROPPED = "SELECT id, seq FROM dropped WHERE id = {0}"
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
 )
+_INPUT = "key-"
+"""Precedes the ID of the call in that of the entry."""
+_ENTRY = ("network", "id", "state", "content_type", "body", "number", "at")
 _NOT_RUN = (CallStatus.QUEUED, CallStatus.WAITING, CallStatus.CANCELLED)
 
 
@@ -106,6 +120,64 @@ class ReusedKeys(Repository):
         is_old = ReusedKeyRow.network == network, ReusedKeyRow.at < now - _KEPT
         delete(self.database, ReusedKeyRow, *is_old, ~has_record)
         return ids
+
+    @telemetry_writing
+    def note_inputs(self, network: str, inputs: Fingerprints, delay: float = 0.0) -> Fingerprints:
+        """Record the inputs of calls that have none on record; return the recorded ones of the others."""
+        return note_inputs(self.database, network, inputs, delay)
+
+    @telemetry_writing
+    def replace_inputs(self, network: str, inputs: Fingerprints) -> None:
+        """Record the inputs with which calls run."""
+        replace_inputs(self.database, network, inputs)
+
+    @telemetry_writing
+    def forget_inputs(self, network: str, ids: Iterable[str]) -> None:
+        """Delete the recorded inputs of calls that have never run, and are sent again."""
+        forget_inputs(self.database, network, ids)
+
+
+def note_inputs(
+    database: Database, network: str, inputs: Fingerprints, delay: float = 0.0
+) -> Fingerprints:
+    """Do the same as `ReusedKeys.note_inputs` in the present transaction."""
+    rows = _entries(database, network, inputs, delay)
+    new = upsert(database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
+    row, recorded = TaskEntryRow, Fingerprints()
+    for some in chunks([_INPUT + id_ for id_ in inputs if _INPUT + id_ not in new]):
+        where = row.network == network, row.id.in_(some)
+        for entry_id, text in select(database, [row.id, row.body], *where):
+            recorded[CallId(entry_id.removeprefix(_INPUT))] = Fingerprint.read(text)
+    return recorded
+
+
+def other_inputs(database: Database, network: str, inputs: Fingerprints) -> list[CallId]:
+    """Return those of these calls whose recorded inputs differ; in the present transaction."""
+    recorded = note_inputs(database, network, inputs)
+    return [id_ for id_ in recorded if recorded[id_].differs(inputs[id_])]
+
+
+def replace_inputs(
+    database: Database, network: str, inputs: Fingerprints, delay: float = 0.0
+) -> None:
+    """Do the same as `ReusedKeys.replace_inputs` in the present transaction."""
+    rule = (
+        "ON CONFLICT (network, id) DO UPDATE SET body = excluded.body, at = excluded.at"
+        " WHERE task_entry.body <> excluded.body"
+    )
+    insert_rows(database, "task_entry", _ENTRY, _entries(database, network, inputs, delay), rule)
+
+
+def forget_inputs(database: Database, network: str, ids: Iterable[str]) -> None:
+    """Delete the recorded inputs of calls in the present transaction."""
+    for some in chunks([_INPUT + id_ for id_ in ids]):
+        delete(database, TaskEntryRow, TaskEntryRow.network == network, TaskEntryRow.id.in_(some))
+
+
+def _entries(database: Database, network: str, inputs: Fingerprints, delay: float) -> list[Row]:
+    """Return rows that expire as if they were written at the due time; sorted, for the order of locks."""
+    due = micros(database.clock.now() + timedelta(seconds=delay))
+    return [(network, _INPUT + id_, "", "", inputs[id_].text, 0, due) for id_ in sorted(inputs)]
 
 
 def _may_have_key(call: Call) -> bool:

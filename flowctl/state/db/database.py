@@ -17,11 +17,23 @@ from contextlib import suppress
 from functools import cache, partial, wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
+from flowctl.clock import (
+    TOLERANCE,
+    Clock,
+    ClusterClock,
+    OutageWait,
+    SystemClock,
+    during_outage,
+    is_patient,
+    outage_wait,
+    time_left,
+    within,
+)
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
 from flowctl.forking import FORK_TIMEOUT, ProcessBound, notice
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden, with_visible_parts
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
+from flowctl.state.db.outage import Outage
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -31,6 +43,7 @@ P = ParamSpec("P")
 R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
 """Seconds after which the next unit of work reads the server's clock again."""
+_PROBE_TIMEOUT = 3.0
 SCHEMA_VERSION = (
     "SELECT MAX(version) FROM schema_version"
     " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
@@ -71,6 +84,10 @@ class _DatabaseSession:
 
     def __del__(self) -> None:
         self.hang_up()
+
+
+class _Busy(StateUnavailable):
+    """Another thread has not released the connection in time."""
 
 
 class _Unknown(Exception):
@@ -124,13 +141,52 @@ class Database(ProcessBound):
             SchemaMismatch: it lacks tables.
         """
         session = self._session()
+        if self.driver.shared and not is_patient():
+            return self._run_for_send(work, mode)
         deadline = self._timer.monotonic() + time_left(DATABASE_TIMEOUT)
         if not session.lock.acquire(timeout=time_left(4 * DATABASE_TIMEOUT)):
-            raise StateUnavailable(f"{self.driver.place}: the connection is busy")
+            raise _Busy(f"{self.driver.place}: the connection is busy")
         try:
             return work() if session.working else self._persist(session, work, mode, deadline)
         finally:
             session.lock.release()
+
+    def _run_for_send(self, work: Callable[[], T], mode: Mode) -> T:
+        """Run a unit of work unless an outage is known; remember one that it meets."""
+        if outage := self._outage:
+            if outage_wait() is OutageWait.SHORT:
+                outage.wait()
+            outage.check()
+        began = self._timer.monotonic()
+        limit = DATABASE_TIMEOUT if mode is Mode.READ else None
+        try:
+            # The units inside of this one are not to be refused.
+            with during_outage(OutageWait.FULL), within(limit):
+                return self.run(work, mode)
+        except StateUnavailable as error:
+            if self.lost_at is not None or isinstance(error, _Busy):
+                with self._guard:
+                    if self._outage is None or self._outage.has_ended:
+                        self._outage = Outage(error, began, self._is_reachable)
+            raise
+
+    def _is_reachable(self) -> bool:
+        """Return whether the server answers one attempt; a refusal is an answer."""
+        session = self._shared
+        if not session.lock.acquire(timeout=_PROBE_TIMEOUT):
+            return False
+        try:
+            if self._outage is None or self._outage.has_ended:  # `close` has come first
+                return True
+            with within(_PROBE_TIMEOUT):
+                self._once(session, lambda: self.execute("SELECT 1"), Mode.READ)
+        except self.driver.errors as error:
+            session.hang_up()
+            return self.driver.understand(error).kind is not Kind.LOST
+        finally:
+            session.lock.release()
+        self.lost_at = None
+        return True
 
     def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
         """Execute a statement in the present unit of work and return its cursor."""
@@ -177,6 +233,8 @@ class Database(ProcessBound):
     def close(self) -> None:
         """Close all connections; a later unit of work opens new ones."""
         notice()
+        if self._outage:
+            self._outage.end()
         for session in (*self._sessions, self._shared):
             with session.lock:
                 session.hang_up()
@@ -219,6 +277,8 @@ class Database(ProcessBound):
     def _begin(self) -> None:
         self._paused: list[_DatabaseSession] = []
         """Threads that wait for the end of a fork."""
+        self._outage: Outage | None = None
+        """The last one that a send has met."""
         self._guard = threading.Lock()
         self._local = threading.local()
         self._sessions: weakref.WeakSet[_DatabaseSession] = weakref.WeakSet()
@@ -237,6 +297,8 @@ class Database(ProcessBound):
                 self._recover(session, error, deadline)
             else:
                 self.lost_at = None
+                if self._outage:
+                    self._outage.end()
                 return value
         raise AssertionError
 

@@ -64,7 +64,7 @@ def test_a_task_waits_until_its_network_has_named_its_application(monkeypatch):
     reported = {network: sockets(*applied) for network, applied in NETWORKS.items()}
     unreported = reported | {"reports": {"erase": reported["reports"]["erase"]}}
     reads = [unreported, unreported, reported]
-    control = SimpleNamespace(clock=SystemClock())
+    control = SimpleNamespace(clock=SystemClock(), author=None)
     session = SimpleNamespace(settings=SimpleNamespace(network=""), control=control)
     monkeypatch.setattr(Cluster, "session", session)
     monkeypatch.setattr(Cluster, "_read", lambda *_: _Applied(math.inf, 1, reads.pop(0)))

@@ -177,7 +177,9 @@ def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
     flow.failures()
     with pytest.raises(Refused, match=r"which calls tasks\.price"):
         (shop.blob.s(3) | shop.size).send(key="one")
-    assert shop.price.map(["cup", first]).send(key="one").id == priced.id
+    assert shop.price.map([first]).send(key="one").id == priced.id
+    with pytest.warns(UserWarning, match="other arguments"):
+        assert shop.price.map(["cup", first]).send(key="one").id == priced.id
     for other in (shop.price.map([]), shop.price.s(first) | shop.count_down.s(0)):
         with pytest.warns(UserWarning, match="nothing was sent"):
             assert other.send(key="one").id == priced.id

@@ -1,0 +1,59 @@
+"""Reports messages that are dropped because of their key, although they have other arguments than its call.
+
+The input that runs replaces what a sender has recorded for its key: another sender may have been faster.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of, other_arguments
+from flowctl.services.control import Control
+
+log = logging.getLogger(__name__)
+
+KEY_REUSED = "key reused"
+"""The action of the event."""
+
+
+def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[ActiveCall]) -> None:
+    """Record the inputs of the calls that run, and compare those of the dropped messages."""
+    keys = control.store.traffic.keys
+    if inputs := _fingerprints(run):
+        keys.replace_inputs(run[0].route.socket.network, inputs)
+    if inputs := _fingerprints(dropped):
+        first = keys.note_inputs(dropped[0].route.socket.network, inputs)
+        changed = {id_ for id_ in first if first[id_].differs(inputs[id_])}
+        report_other_arguments(control, [call for call in dropped if call.message.id in changed])
+
+
+def check_held_keys(control: Control, calls: Iterable[ActiveCall]) -> None:
+    """Do the same for calls that are about to be held."""
+    if keyed := [call for call in calls if call.message.keyed]:
+        repeats = control.store.traffic.partitions.repeats([call.message for call in keyed])
+        new = [call for call in keyed if call.message.id not in repeats]
+        check_keys(control, new, [call for call in keyed if call.message.id in repeats])
+
+
+def report_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> None:
+    """Add an event to each of these calls, and write it to the log; neither quotes an input."""
+    now = control.clock.now()
+    events = [
+        Event(
+            id=0, at=now, kind="call", object=call.message.id, action=KEY_REUSED,
+            note=other_arguments([call.message.id]), network=call.route.socket.network,
+            run_id=call.message.run_id,
+        )
+        for call in calls
+    ]  # fmt: skip
+    if events:
+        control.store.events.add(events)
+    for call, event in zip(calls, events, strict=True):
+        log.warning("%s: %s", call.route.socket.name, event.note)
+
+
+def _fingerprints(calls: Iterable[ActiveCall]) -> Fingerprints:
+    return fingerprints_of(call.message for call in calls)

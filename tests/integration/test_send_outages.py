@@ -1,0 +1,281 @@
+"""The sends of a program while its database or its broker refuses connections, or hangs."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from flowctl import Flow, pipeline
+from flowctl.broker.base import Broker, QueueSpec
+from flowctl.broker.connect import open_broker
+from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed, StateUnavailable
+from flowctl.model.cluster.access import Role
+from flowctl.model.ids import new_id
+from flowctl.services.access import tokens
+from flowctl.services.calls.known_access import KnownAccess
+from flowctl.state.store import open_store
+from tests.api import Api
+from tests.cluster import Cluster, until
+from tests.servers.postgres import PostgresServer
+from tests.servers.proxy import Proxy
+from tests.stores import migrate
+
+RECIPE = """
+network: {name}
+processors:
+  tasks:
+    source:
+      code: |
+        def mail(value): pass
+    sockets:
+      first: mail
+      other: mail
+      unused: mail
+      short: {{task: mail, queue: {{max_length: 1}}}}
+      hook: {{task: mail, webhook: true}}
+"""
+BRIDGED = 2.0
+AT_ONCE = 0.9
+"""Less than any timeout of a send."""
+
+
+@dataclass
+class Shop:
+    """A network without daemons, whose sender reaches the servers through proxies."""
+
+    name: str
+    cluster: Cluster
+    flow: Flow
+    database: Proxy
+    rabbit: Proxy
+    broker: Broker
+
+    def queued(self, socket: str) -> set[str]:
+        messages = self.broker.peek(f"{self.name}.tasks.{socket}", limit=10_000)
+        return {message.id for message in messages}
+
+
+def through(url: str, *proxies: Proxy) -> str:
+    hosts = ",".join(f"127.0.0.1:{proxy.port}" for proxy in proxies)
+    return url.replace(f"127.0.0.1:{urlsplit(url).port}", hosts)
+
+
+def seconds_of(act: Callable[[], object]) -> float:
+    began = time.monotonic()
+    act()
+    return time.monotonic() - began
+
+
+def error_of(act: Callable[[], object]) -> FlowError:
+    with pytest.raises(FlowError) as raised:
+        act()
+    return raised.value
+
+
+def interrupt(proxy: Proxy, fault: str) -> None:
+    if fault == "hangs":
+        proxy.swallow()
+    else:
+        proxy.cut(refuse=True)
+
+
+def works(act: Callable[[], object]) -> bool:
+    try:
+        act()
+    except (BrokerUnavailable, StateUnavailable):
+        return False
+    return True
+
+
+@pytest.fixture
+def shop(
+    shared_postgres: PostgresServer,
+    rabbit_url: str,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> Iterator[Shop]:
+    monkeypatch.setattr("flowctl.client.session.FRESH", 0.0)
+    monkeypatch.setattr("flowctl.state.db.outage.DATABASE_TIMEOUT", 1.0)
+    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", BRIDGED)
+    postgres_url = shared_postgres.database()
+    with closing(open_store(postgres_url)) as store:
+        migrate(store)
+    name = f"outage_{new_id()[-8:]}"
+    recipe = tmp_path / "shop.yaml"
+    recipe.write_text(RECIPE.format(name=name))
+    with (
+        closing(Proxy(urlsplit(postgres_url).port or 0)) as database,
+        closing(Proxy(urlsplit(rabbit_url).port or 0)) as rabbit,
+        closing(open_broker(rabbit_url)) as broker,
+    ):
+        urls = {"state": through(postgres_url, database), "broker": through(rabbit_url, rabbit)}
+        queues = [f"{name}.tasks.{socket}" for socket in ("first", "other", "hook")]
+        broker.declare([QueueSpec(name=queue) for queue in queues])
+        with Flow(name, **urls) as flow:
+            flow.apply(recipe)
+            until(lambda: works(lambda: flow.tasks.first.send(0)), "the first send")
+            yield Shop(name, Cluster(tmp_path, **urls), flow, database, rabbit, broker)
+            database.restore()
+            rabbit.restore()
+        broker.delete_all(queues)
+
+
+@pytest.mark.quick("refuses")
+@pytest.mark.parametrize("fault", ["refuses", "hangs"])
+def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
+    tasks = shop.flow.tasks
+    interrupt(shop.database, fault)
+    with ThreadPoolExecutor(4) as threads:
+        handles = list(threads.map(tasks.other.send, range(8)))
+    for send in (
+        lambda: tasks.other.send(value=1),
+        lambda: tasks.other.send(1, key="a"),
+        lambda: tasks.other.options(tags={"order": 1}, priority="high", expires="1h").send(1),
+        lambda: asyncio.run(tasks.other.asend(1)),
+    ):
+        assert seconds_of(lambda send=send: handles.append(send())) < AT_ONCE
+    assert shop.queued("other") == {handle.id for handle in handles}
+
+    for subject, send in {
+        "a delay": lambda: tasks.other.send(1, delay="1h"),
+        "a large value": lambda: tasks.other.send("x" * 17_000_000),
+        "a canvas": lambda: pipeline(tasks.first, tasks.other).send(1),
+        "a call that waits for its result": lambda: tasks.other(1),
+        "tasks.unused has no queue, and to create it": lambda: tasks.unused.send(1),
+    }.items():
+        error = error_of(send)
+        assert isinstance(error, StateUnavailable)
+        assert str(error).startswith(f"{subject} needs the database: ")
+        assert str(error).endswith("; nothing was sent")
+        assert (error.may_be_accepted, error.outcomes) == (False, ("unsent",))
+    assert seconds_of(lambda: error_of(lambda: tasks.other.send(1, delay="1h"))) < AT_ONCE
+
+    shop.database.restore()
+    until(lambda: works(lambda: tasks.other.send(1, delay="1h")), "delays work again")
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_sender_needs_no_database(shop: Shop) -> None:
+    shop.database.cut(refuse=True)
+    shop.flow.tasks.first.send(1)
+    if (child := os.fork()) == 0:
+        try:
+            shop.flow.tasks.other.send(1)
+        finally:
+            os._exit(0)
+    os.waitpid(child, 0)
+    assert len(shop.queued("other")) == 1
+
+
+@pytest.mark.quick("refuses")
+@pytest.mark.parametrize("fault", ["refuses", "hangs"])
+def test_only_the_first_send_waits_for_the_broker(shop: Shop, fault: str) -> None:
+    other = shop.flow.tasks.other
+    interrupt(shop.rabbit, fault)
+    first = error_of(lambda: other.send(1))
+    assert isinstance(first, BrokerUnavailable)
+    if fault == "hangs":
+        assert str(first).endswith("; the message may have been accepted")
+        assert (first.may_be_accepted, first.outcomes) == (True, ("unconfirmed",))
+    for send in (other.send, other.options(priority="high").send, other.send):
+        began = time.monotonic()
+        later = error_of(lambda send=send: send(1))
+        assert time.monotonic() - began < BRIDGED * 0.9
+        assert (str(later).endswith("; nothing was sent"), later.may_be_accepted) == (True, False)
+    assert error_of(lambda: other.send_many(range(3))).outcomes == ("unsent",) * 3
+
+    shop.rabbit.restore()
+    until(lambda: works(lambda: other.send(2)), "sends work again")
+    assert len(shop.queued("other")) == 1
+
+
+def test_a_short_outage_of_the_broker_is_bridged(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", 20.0)
+    shop.rabbit.cut(refuse=True)
+    with ThreadPoolExecutor(1) as thread:
+        sent = thread.submit(shop.flow.tasks.other.send, 1)
+        until(lambda: "retry in" in caplog.text, "the sender has lost its connection")
+        assert not sent.done()
+        shop.rabbit.restore()
+        assert {sent.result().id} == shop.queued("other")
+
+
+def test_a_send_leaves_a_node_that_hangs(
+    shop: Shop, rabbit_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.broker.rabbit.publish.BRIDGED", 6.0)
+    with closing(Proxy(urlsplit(rabbit_url).port or 0)) as second:
+        second.cut(refuse=True)
+        nodes = through(rabbit_url, shop.rabbit, second)
+        with Flow(shop.name, state=shop.cluster.settings.state, broker=nodes) as flow:
+            flow.tasks.first.send(1)
+            second.restore()
+            shop.rabbit.swallow()
+            assert {flow.tasks.other.send(1).id} == shop.queued("other")
+
+
+def test_an_error_names_the_accepted_values(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flowctl.services.calls.publishing.BATCH", 2)
+    monkeypatch.setattr("flowctl.services.calls.publishing.AHEAD", 1)
+    full = error_of(lambda: shop.flow.tasks.short.send_many(range(20)))
+    assert isinstance(full, PublishFailed)
+    assert set(full.accepted) == shop.queued("short")
+    assert full.outcomes.count("accepted") + full.outcomes.count("unsent") == 20
+
+    broker = shop.flow._session.control.broker
+    publish_soon, batches = broker.publish_soon, []
+
+    def hang_after_one_batch(batch: list[object]) -> object:
+        if batches:
+            shop.rabbit.swallow()
+        batches.append(batch)
+        return publish_soon(batch)
+
+    monkeypatch.setattr(broker, "publish_soon", hang_after_one_batch)
+    error = error_of(lambda: shop.flow.tasks.other.send_many(range(5)))
+    assert error.outcomes == ("accepted", "accepted", "unconfirmed", "unconfirmed", "unsent")
+    assert str(error).endswith("of 5 messages, 2 accepted, 2 may have been accepted, 1 not sent")
+    assert set(error.accepted) == shop.queued("other")
+
+
+def test_the_api_accepts_sends_without_the_database(shop: Shop) -> None:
+    flowctl = shop.cluster.flowctl
+    shop.cluster.settings.paths.make()
+    valid = flowctl("token", "add", "web", "--role", "operator").strip()
+    hook = flowctl("show", "socket", "tasks.hook").partition("POST ")[2].split()[0]
+    path = f"/v1/networks/{shop.name}/sockets/tasks."
+    plain = {"json": 1, "headers": {"Prefer": "respond-async"}}
+    api = Api(shop.cluster)
+    try:
+        shop.database.cut(refuse=True)
+        answer = api("POST", path + "other", valid, **plain)
+        assert {answer.headers["flowctl-call"]} == shop.queued("other")
+        assert {api("POST", hook, json=1).headers["flowctl-call"]} == shop.queued("hook")
+        awaited = api("POST", path + "other", valid, json=1)
+        assert (awaited.status_code, awaited.json()["may_be_accepted"]) == (503, False)
+    finally:
+        api.stop()
+
+
+def test_a_revoked_token_does_not_return_in_an_outage(shop: Shop) -> None:
+    control = shop.flow._session.control
+    known = KnownAccess()
+    _, kept = tokens.add(control, "kept", Role.OPERATOR)
+    _, revoked = tokens.add(control, "revoked", Role.OPERATOR)
+    known.token(control, revoked)
+    tokens.delete(control, "revoked")
+    known.renew(control)
+    shop.database.cut(refuse=True)
+    assert known.token(control, kept).name == "kept"
+    assert isinstance(error_of(lambda: known.token(control, revoked)), StateUnavailable)

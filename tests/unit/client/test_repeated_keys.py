@@ -1,0 +1,83 @@
+"""A key that is used again with other arguments; warnings are errors, so a repeat outside of `warns` has none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl import Flow, pipeline
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.services.records import send_warnings
+from tests.stores import finished_commit
+
+RECIPE = """
+network: shop
+processors:
+  tasks:
+    source: {code: "def charge(amount, tip=0): pass"}
+    sockets: {charge: charge}
+"""
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Flow]:
+    """A network without workers, whose calls stay in their queue."""
+    for name in ("STATE", "BROKER", "NETWORK", "CONFIG", "READONLY"):
+        monkeypatch.delenv(f"FLOWCTL_{name}", raising=False)
+    monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    (tmp_path / "shop.yaml").write_text(RECIPE)
+    with Flow("shop") as flow:
+        flow.apply(tmp_path / "shop.yaml")
+        yield flow
+
+
+@pytest.mark.parametrize("delay", [0, "1h"])
+def test_other_arguments_are_reported(shop: Flow, delay: object) -> None:
+    charge = shop.tasks.charge.options(key="order-17", delay=delay)
+    first = charge.send({"euros": 18, "cents": 0})
+    assert charge.send({"cents": 0.0, "euros": 18}).id == first.id
+    assert charge.send(amount={"euros": 18, "cents": 0}).id == first.id
+    with pytest.warns(UserWarning, match=f"call {first.id} was used again with other") as caught:
+        assert charge.send({"euros": 19, "cents": 0}).id == first.id
+    assert caught[0].filename == __file__
+
+
+def test_named_arguments_may_have_another_order(shop: Flow) -> None:
+    charge = shop.tasks.charge.options(key="order-17")
+    charge.send(amount=18, tip=2)
+    charge.send(tip=2, amount=18)
+    with pytest.warns(UserWarning, match="other arguments"):
+        charge.send(amount=2, tip=18)
+
+
+def test_a_list_may_grow_but_not_shift(shop: Flow) -> None:
+    charge = shop.tasks.charge
+    charge.send_many([1, 2, 3], key="import")
+    charge.send_many([1, 2, 3, 4], key="import")
+    with pytest.warns(UserWarning, match="keys of 2 calls .* stands for their positions"):
+        charge.send_many([1, 3, 4], key="import")
+
+
+def test_large_values_are_compared_by_their_content(shop: Flow) -> None:
+    charge = shop.tasks.charge.options(key="scan")
+    charge.send("a" * 1_100_000)
+    charge.send("a" * 1_100_000)
+    with pytest.warns(UserWarning, match="other arguments"):
+        charge.send("b" * 1_100_000)
+
+
+def test_a_canvas_compares_its_input_and_its_arguments(shop: Flow) -> None:
+    charge, shown = shop.tasks.charge, []
+    with send_warnings.shown_by(shown.append):
+        for tip, amount, warnings in ((1, 18, 0), (1, 18, 0), (2, 18, 1), (1, 19, 2)):
+            pipeline(charge, charge.s(tip=tip)).send(amount, key="order-17")
+            assert len(shown) == warnings
+
+
+def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
+    charge, traffic = shop.tasks.charge.options(key="order-17"), shop._session.control.store.traffic
+    traffic.recorder.commit([finished_commit(charge.send(18).id)])
+    assert traffic.calls.delete(CallFilter()) == 1
+    charge.send(19)
