@@ -65,7 +65,7 @@ def _plug_mistakes(app: App, source: str, target: str, keys: Mapping[str, Any]) 
 def _unfollowed(app: App, source: str, outcome: str) -> Iterator[str]:
     """Yield a warning if a plug for failures or rejections begins at a step of a composition."""
     step = app.approvals.get(source) or app.tasks.get(source)
-    if step is None or outcome == "result":
+    if step is None or outcome not in ("error", "reject"):
         return
     for task in app.tasks.values():
         if task is not step and is_step_of(step, task.function):

@@ -20,7 +20,8 @@ class Environment(TypedDict, total=False):
 
     env: Mapping[str, str | Mapping[str, str]]
     """A text, or `{"secret": NAME}`."""
-    env_file: str | Sequence[str | Mapping[str, str]]
+    env_file: str | Sequence[str | Mapping[str, str | Sequence[str]]]
+    """Files, or `{"shell": [NAME, ...]}` for variables of the shell."""
 
 
 class NetworkOptions(Environment, total=False):

@@ -8,6 +8,7 @@ from typing import Any, assert_type
 from flowctl import App, Approved, Composition, Context, Flow, Handle, Route, parallel
 
 app = App("shop", concurrency=2, env={"A": "b"})
+App("orders", env_file=[".env", {"shell": ["DATABASE_URL"]}, {"secret": "env"}])
 
 
 @app.task(retry=3, timeout="30s")

@@ -159,6 +159,11 @@ def test_a_retry_with_a_wrong_input_is_refused(flow, shop, monkeypatch):
     assert failed_sockets(flow) == ["tasks.price"]
 
 
+def test_the_request_of_an_approval_that_is_a_step_is_not_warned_of(shop):
+    shop.app.plug(shop.review, shop.report, on="request")
+    assert not [text for text in type_warnings(shop.app) if "is a step" in text]
+
+
 def test_plugs_that_a_step_does_not_follow_are_warned_of(flow, shop):
     shop.app.plug(shop.review, shop.report, on="reject")
     shop.app.plug(shop.price, shop.report, on="error", name="unpriced")
