@@ -10,7 +10,7 @@ from typing import Any
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
-from flowctl.client.values import as_given
+from flowctl.client.values import snapshots
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.ids import CallId
@@ -46,7 +46,7 @@ def handles(
     """
     if ahead < 1:
         raise InvalidInput(f"ahead must be at least 1, got {ahead}")
-    rest = as_given(values)
+    rest = snapshots(values)
     sent = deque(_submit_next(submit, rest, ahead))
     return _handles(session, submit, rest, sent, ahead, have_results=have_results)
 

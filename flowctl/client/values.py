@@ -77,7 +77,18 @@ def payload_of(request: Request) -> Payload:
 
 
 def as_given(values: Iterable[object]) -> Iterator[object]:
-    """Yield a snapshot of each value, for a send of many; their source may reuse one object.
+    """Yield the `snapshots` of values that are all sent at once.
+
+    Raises:
+        InvalidInput: the source seems endless, or a value is nested too deeply.
+    """
+    from flowctl.portable.tasks.compositions import refuse_endless  # few senders need it
+
+    return snapshots(refuse_endless(values, InvalidInput))
+
+
+def snapshots(values: Iterable[object]) -> Iterator[object]:
+    """Yield a snapshot of each value; their source may reuse one object.
 
     Raises:
         InvalidInput: a value is nested too deeply.

@@ -245,7 +245,14 @@ def tuple_of(parts: list[Converter]) -> Converter:
     def convert(steps: list[Any], value: Any) -> list[Any]:
         if not isinstance(value, (list, tuple)) or len(value) != size:
             raise expected(name, value)
-        return _items(lambda pair: pair[0](pair[1]), zip(steps, value))
+        items: list[Any] = []
+        try:
+            # Not `_items`: the result of a deep composition would need too many frames.
+            for step, item in zip(steps, value):
+                items.append(step(item))
+        except Mismatch as error:
+            raise error.inside(f"[{len(items)}]") from None
+        return items
 
     def schema(definitions: dict[str, Any]) -> dict[str, Any]:
         items = [part.schema(definitions) for part in parts]

@@ -21,7 +21,7 @@ from flowctl.portable.converters.record_types import check_names, convert_each
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.approvals import PROCESSOR, Approval, Approved
-from flowctl.portable.tasks.compositions import Composable, Composition, refuse_text
+from flowctl.portable.tasks.compositions import Composable, Composition, refuse_endless, refuse_text
 from flowctl.portable.tasks.hooks import Hooks
 from flowctl.portable.tasks.signatures import Signature
 from flowctl.portable.tasks.steps import ARGUMENTS, NOT_DEBOUNCED, NOT_JOINED, Step, kept_arguments
@@ -150,7 +150,7 @@ class Sender(Composable[P, R]):
         """Send a call for each value, much faster than one by one. Each begins a run; none is sent if one is wrong."""
         refuse_text(values, "send_many")
         sender: Any = self
-        requests = [sender._later_request(value) for value in values]  # noqa: SLF001
+        requests = [sender._later_request(value) for value in refuse_endless(values)]  # noqa: SLF001
         return sending.dispatcher().send_many(requests) if requests else []
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:

@@ -11,13 +11,13 @@ A program sends a composition, and a task returns it. It runs as a canvas, so no
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence, ValuesView
+from collections.abc import Iterable, Iterator, Sequence, Sized, ValuesView
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
 from flowctl.portable.converters.scalar_types import Converter
 from flowctl.portable.tasks import sending
-from flowctl.portable.tasks.steps import Branches, Part, in_series
+from flowctl.portable.tasks.steps import Part, check_depth, check_size, in_parallel, in_series
 
 if TYPE_CHECKING:
     from typing import ParamSpec, Protocol
@@ -35,6 +35,8 @@ S = TypeVar("S")
 T = TypeVar("T")
 R_co = TypeVar("R_co", covariant=True)
 T_contra = TypeVar("T_contra", contravariant=True)
+
+MOST_OF_ITERATOR = 1_000_000
 
 if TYPE_CHECKING:
 
@@ -113,6 +115,9 @@ class Composition(Generic[R_co]):
 class Composable(ABC, Generic[P, R]):
     """What can be a step: a task, an approval, or a chain of these."""
 
+    _depth = 0
+    """The number of chains around its innermost task."""
+
     @abstractmethod
     def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
         """Return a call with these arguments, without sending it; wrong ones raise `TypeError`."""
@@ -140,12 +145,12 @@ class Composable(ABC, Generic[P, R]):
 
         refuse_text(values, "map")
         result, app = composable(self).outline
-        calls = tuple(self.s(value).tree for value in values)
-        return Composition(Branches(calls, _omits(on_failure)), list_of(result), app)
+        calls = (self.s(value).tree for value in values)
+        return Composition(in_parallel(calls, omits=_omits(on_failure)), list_of(result), app)
 
     def __or__(self, other: SingleReceiver[R, S], /) -> Chain[P, S]:
         """Return a chain: the other task receives the result of this one."""
-        return _TwoSteps(self, composable(other))
+        return _InSeries(self, composable(other))
 
 
 class Chain(Composable[P, R]):
@@ -160,20 +165,34 @@ class Chain(Composable[P, R]):
         return self.s(*args, **kwargs).call()
 
 
-class _TwoSteps(Chain[P, R]):
+class _InSeries(Chain[P, R]):
+    """Tasks of which each receives the result of the previous one; a long chain is not nested."""
+
     def __init__(self, first: Composable[P, Any], second: Composable[Any, R]) -> None:
-        self._first = first
-        self._second = second
+        self._steps: tuple[Composable[Any, Any], ...] = ()
+        for side in (first, second):
+            if isinstance(side, _InSeries):
+                self._steps += side._steps  # noqa: SLF001
+                self._depth = max(self._depth, side._depth)  # noqa: SLF001
+            else:
+                self._steps += (side,)
+                self._depth = max(self._depth, side._depth + 1)  # noqa: SLF001
+        check_depth(self._depth)
 
     def s(self, /, *args: P.args, **kwargs: P.kwargs) -> Composition[R]:
-        return self._first.s(*args, **kwargs) | self._second.after_result((), {})
+        return self._continue(self._steps[0].s(*args, **kwargs))
 
     def after_result(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Composition[R]:
-        return self._first.after_result(args, kwargs) | self._second.after_result((), {})
+        return self._continue(self._steps[0].after_result(args, kwargs))
 
     @property
     def outline(self) -> tuple[Converter, Any]:
-        return self._second.outline[0], self._first.outline[1]
+        return self._steps[-1].outline[0], self._steps[0].outline[1]
+
+    def _continue(self, calls: Composition[Any]) -> Composition[Any]:
+        for step in self._steps[1:]:
+            calls |= step.after_result((), {})
+        return calls
 
 
 class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[misc]
@@ -181,6 +200,8 @@ class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[m
 
     def __init__(self, branches: Sequence[Composable[Any, Any]]) -> None:
         self._branches = branches
+        self._depth = 1 + max(branch._depth for branch in branches)  # noqa: SLF001
+        check_depth(self._depth)
 
     def s(self, /, *args: Any, **kwargs: Any) -> Composition[Any]:
         return self._collect([branch.s(*args, **kwargs) for branch in self._branches])
@@ -190,11 +211,11 @@ class _SameInput(Chain[..., Any] if TYPE_CHECKING else Chain):  # type: ignore[m
 
     @property
     def outline(self) -> tuple[Converter, Any]:
-        results = [branch.outline[0] for branch in self._branches]
-        return _as_list(_tuple_of(results)), self._branches[0].outline[1]
+        outlines = [branch.outline for branch in self._branches]
+        return _as_list(_tuple_of([result for result, _ in outlines])), outlines[0][1]
 
     def _collect(self, calls: Sequence[Composition[Any]]) -> Composition[Any]:
-        return Composition(Branches(tuple(call.tree for call in calls)), *self.outline)
+        return Composition(in_parallel(call.tree for call in calls), *self.outline)
 
 
 def composable(value: Any) -> Composable[Any, Any]:
@@ -213,6 +234,18 @@ def refuse_text(values: object, method: str) -> None:
             f"{method}() takes several values, got {type(values).__name__}; "
             f"write {method}([value]) for one call, or {method}(list(value)) for one call for each element"
         )
+
+
+def refuse_endless(values: Iterable[T], error: type[Exception] = ValueError) -> Iterator[T]:
+    """Yield the values of `send_many`, which holds all in memory; a source without a length has a limit."""
+    is_limited = not isinstance(values, Sized)
+    for count, value in enumerate(values):
+        if is_limited and count == MOST_OF_ITERATOR:
+            raise error(
+                f"send_many() got an iterator of more than {MOST_OF_ITERATOR:,} values, and has "
+                "sent none; send them in parts, or as a list"
+            )
+        yield value
 
 
 def are_of_tasks(parts: Sequence[Any]) -> bool:
@@ -246,7 +279,7 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     result = _tuple_of([part.result for part in parts])
     is_list = any(isinstance(branch, (list, tuple)) for branch in branches)
     app = next((part.app for part in parts if part.app), None)
-    tree = Branches(tuple(part.tree for part in parts))
+    tree = in_parallel(part.tree for part in parts)
     return Composition(tree, _as_list(result) if is_list else result, app)
 
 
@@ -263,7 +296,18 @@ def _as_list(converter: Converter) -> Converter:
 def with_lists(parts: Sequence[Any]) -> tuple[Any, ...]:
     """Return the arguments of `parallel` or `pipeline`, with lists in place of generators and other iterators."""
     lazy = (Iterator, ValuesView)
-    return tuple(list(part) if isinstance(part, lazy) else part for part in parts)
+    return tuple(_listed(part) if isinstance(part, lazy) else part for part in parts)
+
+
+def _listed(parts: Iterable[Any]) -> list[Any]:
+    """Return parts as a list; an endless source is read only up to the limit of steps."""
+    listed = []
+    size = 0
+    for part in parts:
+        listed.append(part)
+        size += max(part.tree.size, 1) if isinstance(part, Composition) else 1
+        check_size(size)
+    return listed
 
 
 def flattened(parts: Sequence[Any]) -> list[Any]:

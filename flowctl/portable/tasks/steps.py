@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Callable, Iterator, NamedTuple, Union
+from typing import Any, Callable, Iterable, Iterator, NamedTuple, Union
 
 from flowctl.portable.formats.references import KEY, ids_in
 
@@ -10,6 +10,9 @@ ARGUMENTS = "application/x-flowctl-arguments"
 """As in `flowctl.model.calls.inputs`, which executors cannot import."""
 COMPOSITION = "application/x-flowctl-composition+json"
 """The content type of the outcome of a function that returns a composition; the body is from `describe`."""
+MOST_STEPS = 100_000
+DEEPEST = 200
+"""The limits of a canvas, which a composition checks while it is built."""
 NOT_DEBOUNCED = (
     "`debounce` does not apply to a step, because its composition needs each result;"
     " to debounce the calls, send them or connect the task with a plug"
@@ -29,18 +32,32 @@ class Step(NamedTuple):
     """JSON values: the whole input; without a `content_type`, the arguments beside the previous result."""
     content_type: str = ""
 
+    @property
+    def size(self) -> int:
+        """The number of steps."""
+        return 1
+
+    @property
+    def depth(self) -> int:
+        """The number of levels around the innermost step."""
+        return 0
+
 
 class Series(NamedTuple):
-    """Parts that run one after the other."""
+    """Parts that run one after the other; see `in_series`."""
 
     parts: tuple[Part, ...]
+    size: int
+    depth: int
 
 
 class Branches(NamedTuple):
-    """Parts that run in parallel."""
+    """Parts that run in parallel; see `in_parallel`."""
 
     parts: tuple[Part, ...]
-    omits: bool = False
+    size: int
+    depth: int
+    omits: bool
     """Whether the list of results is passed on without those of failed parts."""
 
 
@@ -56,8 +73,47 @@ def kept_arguments(arguments: Any) -> Any:
 
 def in_series(first: Part, second: Part) -> Series:
     """Return one series of both, so that a long chain is not nested."""
-    sides = (side.parts if isinstance(side, Series) else (side,) for side in (first, second))
-    return Series(tuple(part for side in sides for part in side))
+    start, end = _as_series(first), _as_series(second)
+    size = start.size + end.size
+    depth = max(start.depth, end.depth)
+    check_size(size)
+    check_depth(depth)
+    return Series(start.parts + end.parts, size, depth)
+
+
+def _as_series(part: Part) -> Series:
+    return part if isinstance(part, Series) else Series((part,), part.size, part.depth + 1)
+
+
+def in_parallel(parts: Iterable[Part], *, omits: bool = False) -> Branches:
+    """Return parts as branches; an endless source is read only up to the limit of steps."""
+    branches = []
+    size = 0
+    for part in parts:
+        branches.append(part)
+        size += max(part.size, 1)  # an empty part is a node, too
+        check_size(size)
+    depth = max((part.depth + 1 for part in branches), default=0)
+    check_depth(depth)
+    return Branches(tuple(branches), size, depth, omits)
+
+
+def check_size(steps: int) -> None:
+    """Raise ValueError for more steps than a composition can have."""
+    if steps > MOST_STEPS:
+        raise ValueError(
+            f"the composition has more than {MOST_STEPS:,} steps; "
+            "map batches of values to a task that maps their items"
+        )
+
+
+def check_depth(levels: int) -> None:
+    """Raise ValueError for more levels than a composition can have."""
+    if levels > DEEPEST:
+        raise ValueError(
+            f"the composition is nested more than {DEEPEST} levels deep; "
+            "give all branches to one parallel(), or let a task return the inner part"
+        )
 
 
 def steps_of(part: Part) -> Iterator[Step]:
@@ -98,5 +154,5 @@ def describe(
             return {**node, "args": body.decode(), "content_type": part.content_type}
         return {**node, "named": body.decode()}
 
-    program = node_of(Series((part,)) if isinstance(part, Step) else part)
+    program = node_of(_as_series(part) if isinstance(part, Step) else part)
     return {"program": program, "values": [{KEY: value_id} for value_id in stored]}
