@@ -34,7 +34,7 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from flowctl.tui.widgets.textual_internals import use_keyboard
+from flowctl.tui.widgets.textual_internals import filter_controls, use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
 CONNECT_TIMEOUT = 2.0
@@ -98,6 +98,7 @@ class Cockpit(App[None], inherit_bindings=False):
         theme = choose(options.theme or settings.theme, environ)
         super().__init__(ansi_color=True)
         use_keyboard(self.driver_class)
+        filter_controls(self)
         self.settings, self.options, self.environ = settings, options, environ
         self._first_paths = settings.paths
         self.clock = clock or SystemClock()

@@ -8,6 +8,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import cancellations, replays
 from flowctl.services.queues import queues
+from flowctl.tui.widgets.textual_internals import cells
 from tests import stores
 from tests.screen import Home, Screen
 
@@ -122,3 +123,21 @@ def test_what_failures_have_in_common_is_beside_the_error(home: Home) -> None:
         )
 
     home.play(play, size=(120, 30))
+
+
+def test_control_sequences_in_the_name_of_an_exception_are_not_drawn(home: Home) -> None:
+    failure = Failure(type="Bad\x1b]0;title\x07\x1b[2J\x9b1mRow", message="m", traceback="in parse")
+    made = stores.finished_commit(
+        "1" * 32, socket="parse.do", status=CallStatus.FAILED, failure=failure, run_id="1" * 32
+    )
+    home.control.store.traffic.recorder.commit([made])
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("errors")
+        for key, shown in (("j", "against successful"), ("enter", "1 call"), ("enter", "in parse")):
+            await screen.press(key)
+            await screen.until_shows(shown)
+            drawn = cells(screen.main_screen)
+            assert all(segment.text.isprintable() for row in drawn for segment in row)
+
+    home.play(play)

@@ -46,6 +46,7 @@ def test_method_has_its_parameters(owner: type, method: str, parameters: str) ->
     [
         (Screen.__init__, "self._compositor = Compositor()"),
         (Compositor.render_update, "self.render_partial_update()"),
+        (App.get_line_filters, "self._filters"),
         (App._display, ".render_segments("),
         (XTermParser.parse, "self._sequence_to_key_events"),
         (sys.modules[LinuxDriver.__module__], "= XTermParser("),

@@ -17,7 +17,7 @@ import typer
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_json, json_text, print_message
+from flowctl.cli.frame.output import emit, emit_json, emit_styled, json_text, print_message
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, StateUnavailable
 from flowctl.graph.bottleneck import Limit
@@ -38,7 +38,7 @@ from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import GraphSelection, Reading
 from flowctl.services.networks import networks
 from flowctl.system.polling import poll
-from flowctl.text.formatting import age, clock_time
+from flowctl.text.formatting import age, clock_time, harmless
 
 app = command_app()
 _PAUSE = 1.0
@@ -224,7 +224,7 @@ def _draw(
             emit(svg(draw(shape, view.options), overlay))
         case Form.TEXT | Form.ASCII:
             picture = lines(view.sheets(topology, view.options), overlay)
-            emit("".join(f"{line}\n" for line in _colorize(picture, flags)))
+            emit_styled("".join(f"{line}\n" for line in _colorize(picture, flags)))
 
 
 _TINTS = (
@@ -238,9 +238,8 @@ _TINTS = (
 
 
 def _colorize(lines: Iterable[str], flags: Flags) -> list[str]:
-    if not colorful(flags.color):
-        return list(lines)
-    return [_colorize_line(line) for line in lines]
+    plain = [harmless(line) for line in lines]
+    return [_colorize_line(line) for line in plain] if colorful(flags.color) else plain
 
 
 def _colorize_line(line: str) -> str:
@@ -275,9 +274,11 @@ def _follow(view: View, flags: Flags) -> None:
         for _ in poll(_PAUSE):
             try:
                 shown = frame(view, flags)
-                emit(shown)
+                emit_styled(shown)
             except StateUnavailable as error:
-                emit(f"{shown}\r\n{error.message}: the graph is not up to date\x1b[K")
+                emit_styled(
+                    f"{shown}\r\n{harmless(error.message)}: the graph is not up to date\x1b[K"
+                )
             sys.stdout.flush()
 
 
@@ -299,16 +300,16 @@ def frame(view: View, flags: Flags) -> str:
     picture = [line[:columns] for line in shown]
     # The texts are above the drawing, which may be taller than the screen.
     caption = [*_caption(view, reading), "", ""][:2]
-    frame = [head, *caption, "", *_colorize(picture, flags)][:rows]
+    frame = [head, *map(harmless, caption), "", *_colorize(picture, flags)][:rows]
     return "\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in frame) + "\x1b[J"
 
 
 @contextmanager
 def _screen() -> Iterator[None]:
     """Use the alternate screen of the terminal, and restore the normal one."""
-    emit("\x1b[?1049h\x1b[?25l\x1b[?7l")
+    emit_styled("\x1b[?1049h\x1b[?25l\x1b[?7l")
     try:
         yield
     finally:
-        emit("\x1b[?7h\x1b[?25h\x1b[?1049l")
+        emit_styled("\x1b[?7h\x1b[?25h\x1b[?1049l")
         sys.stdout.flush()

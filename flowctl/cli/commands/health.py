@@ -12,7 +12,7 @@ from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
-from flowctl.cli.frame.output import emit, grid, show_object, show_table
+from flowctl.cli.frame.output import emit, emit_styled, grid, show_object, show_table
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
 from flowctl.render.basics.table import to_document
 from flowctl.render.cluster import fleet as fleet_views
@@ -40,7 +40,7 @@ def show_status(ctx: typer.Context) -> None:
         refuse_unknown(control)
         found = status.read(control)
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-            emit(_page(session, found, control.clock.now()))
+            emit_styled(_page(session, found, control.clock.now()))
         else:
             document = {"healthy": not found.problems, **to_document(found)}
             names = [f"agent/{agent.name}" for agent in found.agents]

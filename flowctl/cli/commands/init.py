@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit_text, print_message
+from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import session_of
 from flowctl.services.local import projects
 
@@ -32,7 +32,7 @@ def init(
     """
     flags, root = session_of(ctx).flags, Path(directory).resolve()
     made = projects.init(root)
-    emit_text("".join(f"created {os.path.relpath(file)}\n" for file in made.files))
+    emit("".join(f"created {os.path.relpath(file)}\n" for file in made.files))
     if not made.files:
         print_message(flags, f"nothing to add: the project has {made.app.place}")
     source = " -o pythonpath=src" * (made.app.folder == root / "src")

@@ -17,6 +17,7 @@ from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import (
     emit,
+    emit_styled,
     grid,
     is_for_programs,
     is_whole,
@@ -140,7 +141,7 @@ def ls(
             show_table(errors_view(found, now), session.flags)
             return
         for call in found:
-            emit(grid(errors_view([call], now), session.flags))
+            emit_styled(grid(errors_view([call], now), session.flags))
             if call.failure and call.failure.traceback:
                 emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
 

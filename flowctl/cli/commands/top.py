@@ -10,7 +10,14 @@ import typer
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows, show_table
+from flowctl.cli.frame.output import (
+    emit,
+    emit_styled,
+    show_lines,
+    show_object,
+    show_rows,
+    show_table,
+)
 from flowctl.cli.frame.output_filters import shape_table
 from flowctl.cli.frame.parameters import RanBy, Watch
 from flowctl.cli.frame.session import session_of
@@ -110,7 +117,7 @@ def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
 
 def _show(tables: Sequence[Table], flags: Flags) -> None:
     if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(text(tables, flags))
+        emit_styled(text(tables, flags))
     elif flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
         show = show_lines if flags.output is OutputFormat.JSONL else show_rows
         show([{"table": table.kind, **item} for table in tables for item in table.items], flags)

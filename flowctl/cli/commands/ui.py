@@ -20,7 +20,7 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
-from flowctl.cli.frame.output import emit, print_message
+from flowctl.cli.frame.output import emit, emit_styled, print_message
 from flowctl.cli.frame.parameters import Celery, Django
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
@@ -288,12 +288,12 @@ def _frame() -> Iterator[None]:
     quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
     ended = signal.signal(signal.SIGTERM, signal.default_int_handler)
     termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
-    emit("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
+    emit_styled("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
     sys.stdout.flush()
     try:
         yield
     except BaseException:
-        emit("\x1b[?25h\x1b[?1049l")
+        emit_styled("\x1b[?25h\x1b[?1049l")
         sys.stdout.flush()
         raise
     finally:

@@ -19,6 +19,7 @@ from flowctl.render.cluster import stats
 from flowctl.services.control import Control
 from flowctl.services.monitoring import chart_pages, metrics
 from flowctl.services.networks import pages
+from flowctl.text.formatting import harmless
 
 _FRAMES = str.maketrans("╭╮╰╯─│…µ", "++++-|~u")
 
@@ -39,7 +40,7 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
     def text() -> str:
         width, is_plain = shutil.get_terminal_size().columns, not is_utf8(sys.stdout)
         lines = stats.printed(_read(control, address, minutes), width, minutes, ascii_only=is_plain)
-        found = "".join(f"{line.text.rstrip()}\n" for line in lines) or "no metrics yet\n"
+        found = "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
         return found.translate(_FRAMES) if is_plain else found
 
     if follow and not is_screen(flags):

@@ -37,13 +37,13 @@ _OTHER = lazy_compile(r"[^\x00-\x7f]")
 
 
 def emit(text: str) -> None:
-    """Write data to stdout."""
+    """Write data to stdout; on a terminal, remove control sequences, which any text of users may have."""
+    sys.stdout.write(harmless(text) if sys.stdout.isatty() else text)
+
+
+def emit_styled(text: str) -> None:
+    """Write text with flowctl's own colours or cursor movements; its other parts must be `harmless`."""
     sys.stdout.write(text)
-
-
-def emit_text(text: str) -> None:
-    """Write text of users to stdout; on a terminal, remove control sequences."""
-    emit(harmless(text) if sys.stdout.isatty() else text)
 
 
 def emit_json(text: str) -> None:
@@ -63,7 +63,7 @@ def emit_csv(text: str) -> None:
     """Write CSV to stdout, always in UTF-8: it has no escapes for characters."""
     if isinstance(sys.stdout, io.TextIOWrapper) and not is_utf8(sys.stdout):
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
-    emit(harmless(text.replace("\r\n", "\n")) if sys.stdout.isatty() else text)
+    emit(text.replace("\r\n", "\n") if sys.stdout.isatty() else text)
 
 
 def print_message(flags: Flags, text: str) -> None:
@@ -91,7 +91,7 @@ def show_table(table: Table, flags: Flags) -> None:
         show_pages([table], flags)
         return
     table = shape_table(table, flags)
-    emit(grid(table, flags))
+    emit_styled(grid(table, flags))
     if table.footer:
         print_message(flags, table.footer)
     elif not table.rows:
@@ -219,7 +219,7 @@ _WRITERS = {
 def show_sheet(sheet: Sheet, flags: Flags) -> None:
     """Write everything about one object in the requested format."""
     if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(sheet_text(sheet, flags))
+        emit_styled(sheet_text(sheet, flags))
     elif flags.output is OutputFormat.NAME:
         emit(f"{sheet.name}\n")
     else:
@@ -315,7 +315,7 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
         return
     found = [result for value in values for result in run_jq(builtin(value), flags.jq)]
     for result in found:
-        emit_text(f"{result}\n") if isinstance(result, str) else emit_json(json_line(result))
+        emit(f"{result}\n") if isinstance(result, str) else emit_json(json_line(result))
 
 
 def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Document) -> None:
@@ -415,12 +415,12 @@ def colorize_status(line: str) -> str:
 def sheet_text(sheet: Sheet, flags: Flags) -> str:
     """Return everything about one object as text."""
     width = max((len(key) for key, _ in sheet.properties), default=0) + 1
-    properties = ((key, harmless(value)) for key, value in sheet.properties)
+    properties = ((printable(key), harmless(value)) for key, value in sheet.properties)
     parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]
     for title, table in sheet.tables:
         if table.rows:
-            parts.append(f"{title}\n{_indent(grid(table, flags))}")
-    parts += [f"{title}\n{_indent(harmless(text))}" for title, text in sheet.texts]
+            parts.append(f"{printable(title)}\n{_indent(grid(table, flags))}")
+    parts += [f"{printable(title)}\n{_indent(harmless(text))}" for title, text in sheet.texts]
     return "\n".join(parts)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
-from flowctl.cli.frame.output import emit, grid, show_lines, show_names
+from flowctl.cli.frame.output import emit_styled, grid, show_lines, show_names
 from flowctl.cli.frame.output_filters import shape_table
 from flowctl.render.basics.table import Table
 from flowctl.services.control import Control
@@ -57,7 +57,7 @@ def in_place(control: Control, look: Callable[[], str]) -> None:
         head = f"{clock_time(control.clock.now())}  (press Ctrl-C to stop)"
         # Overwrite line by line and clear the rest, which avoids flicker.
         shown = "".join(f"{line}\x1b[K\n" for line in [head, *lines[:room]])
-        emit(f"\x1b[H{shown}\x1b[J")
+        emit_styled(f"\x1b[H{shown}\x1b[J")
         sys.stdout.flush()
 
 

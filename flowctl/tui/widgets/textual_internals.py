@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from rich.cells import set_cell_size
 from rich.console import Console
 from rich.control import Control
 from rich.segment import Segment
@@ -17,10 +18,15 @@ from textual import events
 from textual._compositor import ChopsUpdate, Compositor
 from textual._styles_cache import StylesCache
 from textual._xterm_parser import XTermParser
+from textual.app import App
+from textual.color import Color
 from textual.driver import Driver
+from textual.filter import LineFilter
 from textual.screen import Screen
 from textual.timer import Timer
 from textual.widget import Widget
+
+from flowctl.text.formatting import harmless
 
 ESCAPE = "\x1b"
 _LONGER = "[O" + ESCAPE
@@ -54,6 +60,24 @@ class PartialCompositor(Compositor):
         if update is None:
             return None
         return Changes(update.chops, update.spans, update.chop_ends)
+
+
+class ControlFilter(LineFilter):
+    """Removes the control sequences in texts of users from all that widgets draw."""
+
+    def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
+        """Return segments of the same widths."""
+        return [
+            segment
+            if segment.text.isprintable()
+            else Segment(set_cell_size(harmless(segment.text), segment.cell_length), segment.style)
+            for segment in segments
+        ]
+
+
+def filter_controls(app: App[Any]) -> None:
+    """Keep the control sequences in texts of users from the terminal."""
+    app._filters.append(ControlFilter())
 
 
 def use_partial_compositor(screen: Screen[Any]) -> None:

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat
-from flowctl.cli.frame.output import colorize_status, grid, show_sheet, show_table
+from flowctl.cli.frame.output import colorize_status, emit, grid, show_sheet, show_table
 from flowctl.render.basics.table import Field, Sheet, build, values_table
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
@@ -101,3 +101,14 @@ def test_detail_view_has_properties_tables_and_texts(capsys: pytest.CaptureFixtu
     assert text.endswith("Code\n  x = 1\n  y = 2\n")
     show_sheet(sheet, Flags(output=OutputFormat.JSON))
     assert json.loads(capsys.readouterr().out) == {"version": 1, "kind": "thing", "name": "a"}
+
+
+def test_only_the_colours_of_flowctl_reach_a_terminal(capsys, monkeypatch) -> None:
+    text = "Bad\x1b]0;title\x07\x1b[31mRow\n"
+    emit(text)
+    assert capsys.readouterr().out == text
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    emit(text)
+    assert capsys.readouterr().out == "BadRow\n"
+    show_table(TABLE, Flags(color=Color.ALWAYS))
+    assert "\x1b[32mrunning" in capsys.readouterr().out
