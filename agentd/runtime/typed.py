@@ -17,7 +17,7 @@ from flowctl.portable.tasks.signatures import Signature, arguments_of, by_positi
 
 from .authoring import Route
 from .outputs import PLAIN, is_route
-from .tasks import MAKE, OFFERED, Task, describe
+from .tasks import MAKE, OFFERED, Task, describe, replacing_none
 from .values import JSON, Fault, read_value
 
 _BINARY = (bytes, bytearray, memoryview)
@@ -51,6 +51,9 @@ class TypedTask(Task):
         self._parameters = [
             (item["name"], item["kind"], item["has_default"]) for item in self.arguments
         ]
+        self._replacing_none = replacing_none(parameters)
+        if self._replacing_none and not _takes_none(converters[self._replacing_none]):
+            self._replacing_none = ""  # None can only mean that the default applies
         result = self._signature.result
         self.result_schema = _RAW if result.name in _BYTES else _schema_text(result)
 
@@ -94,7 +97,10 @@ class TypedTask(Task):
             return value
         if "args" in form:
             return by_position(value, self._parameters)
-        return arguments_of(value, self._parameters)
+        arguments = arguments_of(value, self._parameters)
+        if value is None and not arguments:
+            self._warn_of_default(form)
+        return arguments
 
     async def _await(self, awaitable: Any) -> Any:
         return dump_result(self._signature.result, await awaitable)
@@ -159,6 +165,14 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
         return first.default
     with unknown_fields.ignoring():  # as a webhook does; any other call has checked them
         return signature.converters[first.name].load(given[first.name])
+
+
+def _takes_none(converter: Converter) -> bool:
+    try:
+        converter.load(None)
+    except Mismatch:
+        return False
+    return True
 
 
 def _schema_text(converter: Converter) -> str:

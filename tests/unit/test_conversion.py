@@ -133,6 +133,11 @@ class Reading(pydantic.BaseModel):
     cache: float | None = pydantic.Field(default=None, exclude=True)
 
 
+class OwnReading(Reading):
+    def __init__(self, **fields: Any) -> None:
+        super().__init__(**fields)
+
+
 class Sample(msgspec.Struct):
     levels: list[float | None]
 
@@ -287,7 +292,7 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         (list[str] | list[bytes], [b"ab"], "bytes are sent as base64"),
         (Path | str, "https://a/b", "changes it to PosixPath('https:/a/b'), so put str first"),
         (Decimal | str, "007", "this str would arrive as Decimal"),
-        (list[Reading], [Reading(count=4)], "[0].count: would arrive as its default"),
+        (list[OwnReading], [OwnReading(count=4)], "[0].count: would arrive as its default"),
         (Reading, Reading(level=float("inf")), "level: expected a finite number"),
         (Sample, Sample([1, float("nan")]), "levels[1]: expected a finite number"),
         (Line, FreeLine(Decimal(1)), 'FreeLine would arrive as Line, with another "total"'),
@@ -364,7 +369,6 @@ def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str)
         (bytes | str, "not base64!", "not base64!"),
         (list[str] | list[bytes], [], []),
         (Flat | Address, Flat(zip=1, floor=2), Flat(zip=1, floor=2)),
-        (datetime, REPEATED_HOUR, datetime(2030, 10, 27, 1, 30, tzinfo=UTC)),
         (Reading, Reading(level=1, cache=float("inf")), Reading(level=1)),
     ],
 )
@@ -378,6 +382,7 @@ def test_a_value_may_arrive_in_another_form_if_nothing_is_lost_by_accident(
 @pytest.mark.parametrize(
     ("annotation", "value", "arrived", "warning"),
     [
+        (datetime, REPEATED_HOUR, datetime(2030, 10, 27, 1, 30, tzinfo=UTC), "a fixed offset"),
         (str | Path, Path("a/b"), "a/b", "this Path arrives as str"),
         (date | str, "2030-01-31", date(2030, 1, 31), "this str arrives as date"),
         (list[int] | set[int], {1}, [1], "this set[int] arrives as list[int]"),

@@ -10,6 +10,8 @@ from functools import lru_cache
 from importlib import import_module
 from typing import Any, Callable, NamedTuple, TypeVar
 
+from flowctl.portable.converters.table_rows import is_table
+
 SEQUENCES = (list, tuple, collections.deque)
 _ROUNDINGS = 64
 _SETS = (set, frozenset)
@@ -27,6 +29,13 @@ class Difference(NamedTuple):
     """The declaration of the innermost field of pydantic around it, or None."""
     is_default: bool = False
     """Whether it is in an unset field, whose value no validator may have seen."""
+    is_in_table: bool = False
+    """Whether it is in a table of SQLModel, whose constructor validates nothing."""
+
+    @property
+    def is_unvalidated(self) -> bool:
+        """Whether the receiver may be the first to validate it."""
+        return self.is_default or self.is_in_table
 
 
 def _cached(function: Callable[[Any], _T]) -> Callable[[Any], _T]:
@@ -75,8 +84,12 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     for step, part in own.items():
         name = step[1:]
         for found in differences(part, theirs[step], path + step, fields.get(name, field)):
-            is_default = name in fields and name not in fields_set(sent)
-            yield found._replace(is_default=True) if is_default else found
+            if is_table(type(sent)):
+                yield found._replace(is_in_table=True)
+            elif name in fields and name not in fields_set(sent):
+                yield found._replace(is_default=True)
+            else:
+                yield found
 
 
 def _paired(sent: Any, arrived: Any) -> tuple[Any, Any]:
@@ -128,16 +141,15 @@ def unequal_pairs(sent: Any, arrived: Any) -> Iterator[tuple[Any, Any]]:
         yield from unequal_pairs(own[step], theirs[step])
 
 
-def leaves(value: Any) -> Iterator[tuple[str, Any]]:
-    """Yield the innermost parts of a value with their paths; a part that occurs again is skipped."""
+def objects(value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield a value and all its parts with their paths; the parts of one that occurs again are skipped."""
     waiting = [("", value)]
     seen = set()
     while waiting:
         path, part = waiting.pop()
+        yield path, part
         inner = _parts(part)
-        if inner is None:
-            yield path, part
-        elif id(part) not in seen:
+        if inner is not None and id(part) not in seen:
             seen.add(id(part))
             waiting += [(path + step, item) for step, item in inner.items()]
 
@@ -175,8 +187,10 @@ def _have_same_cells(sent: Any, arrived: Any) -> bool:
 
 
 def _are_rounded(sent: Any, arrived: Any) -> bool:
-    """Return whether unequal tables or columns differ only by the rounding of floats; others than those of pandas never do."""
-    if not hasattr(sent, "iloc") or not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes)):
+    """Return whether unequal tables or columns differ only by the rounding of floats, or by having NaN."""
+    if not hasattr(sent, "iloc"):
+        return _are_rounded_in_arrow(sent, arrived)
+    if not all(a.equals(b) for a, b in zip(sent.axes, arrived.axes)):
         return False
     if sent.ndim == 2:
         columns = range(sent.shape[1])
@@ -185,6 +199,44 @@ def _are_rounded(sent: Any, arrived: Any) -> bool:
         return False
     kind = f"f{sent.dtype.itemsize}"
     return _are_equal_arrays(*(own.to_numpy(kind, na_value=math.nan) for own in (sent, arrived)))
+
+
+def _are_rounded_in_arrow(sent: Any, arrived: Any) -> bool:
+    """Do the same as `_are_rounded` for Arrow and polars."""
+    if sent.shape != arrived.shape:
+        return False
+    if len(sent.shape) == 1:
+        return bool(sent.dtype == arrived.dtype) and _are_close_columns(sent, arrived)
+    if sent.schema != arrived.schema:
+        return False
+    if hasattr(sent, "get_columns"):  # the `columns` of polars are names
+        return all(map(_are_close_columns, sent.get_columns(), arrived.get_columns()))
+    return all(map(_are_close_columns, sent.columns, arrived.columns))
+
+
+def _are_close_columns(own: Any, theirs: Any) -> bool:
+    if own.equals(theirs):
+        return True
+    if not own.is_null().equals(theirs.is_null()):
+        return False
+    is_polars = hasattr(own, "dtype")
+    kind = str(own.dtype if is_polars else own.type).lower()
+    if kind.startswith(("float", "double", "halffloat")):
+        return _are_equal_arrays(own.__array__(), theirs.__array__())
+    if is_polars:
+        return not is_changed(own.to_list(), theirs.to_list())
+    return not is_changed(own.to_pylist(), theirs.to_pylist())
+
+
+def is_changed(own: Any, theirs: Any) -> bool:
+    """Return whether values differ by more than the rounding of a repeated computation."""
+    pairs = ((difference.sent, difference.arrived) for difference in differences(own, theirs))
+    return not all(
+        isinstance(one, float)
+        and isinstance(other, float)
+        and math.isclose(one, other, rel_tol=1e-12)
+        for one, other in pairs
+    )
 
 
 def _are_equal_arrays(own: Any, theirs: Any) -> bool:
@@ -213,6 +265,8 @@ def _parts(value: Any) -> dict[str, Any] | None:
     if not names:
         return None
     kept = [name for name in names if _is_sent(type(value), name)]
+    if is_table(type(value)):  # an attribute would query its database
+        return {f".{name}": vars(value).get(name) for name in kept}
     parts = {f".{name}": getattr(value, name, None) for name in kept}
     extra = getattr(value, "__pydantic_extra__", None) or {}
     return {**parts, **{f".{name}": item for name, item in extra.items()}}

@@ -9,19 +9,22 @@ import re
 import reprlib
 import sys
 import typing
-from functools import lru_cache
+from datetime import datetime
+from functools import lru_cache, partial
 from importlib import import_module
 from typing import Any, Callable, NamedTuple
 
-from flowctl.portable.converters import unset_fields
+from flowctl.portable.converters import table_rows, unset_fields
 from flowctl.portable.converters.definitions import merge_definitions
 from flowctl.portable.converters.differences import (
     Difference,
     differences,
     field_names,
-    leaves,
+    is_equal,
+    objects,
     unequal_pairs,
 )
+from flowctl.portable.converters.equal_changes import equal_changes, lost_of_time
 from flowctl.portable.converters.record_types import check_subclass, warn_of_unsent
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.file_copies import FileCopy
@@ -72,14 +75,16 @@ def _library(hint: Any, codec: _Codec) -> Converter:
         value = _run(codec.validate, value)
         written = _run(codec.dump, value)
         arrived = load(written)  # models can be constructed and changed without their checks
-        if found := list(differences(value, arrived)):
-            _check_all(codec, found, written, arrived)
-            for difference in found:
-                _warn(name, difference)
+        if changes := list(differences(value, arrived)):
+            _check_all(codec, changes, written, arrived)
+        for difference in (*changes, *equal_changes(value, arrived)):
+            _warn(name, difference)
         for own, theirs in unequal_pairs(value, arrived):
             if dataclasses.is_dataclass(theirs):
                 warn_of_unsent(own, theirs)
-        return written
+        # The JSON of a row that was not validated would not fit the schema.
+        has_raw_rows = any(change.is_in_table for change in changes)
+        return _run(codec.dump, arrived) if has_raw_rows else written
 
     dump_all = _without_file_copies(dump, codec)
     return Converter(
@@ -109,7 +114,7 @@ def _without_file_copies(dump: Callable[[Any], Any], codec: _Codec) -> Callable[
 
 def _refuse_file_copies(value: Any) -> None:
     """Refuse a `FileCopy` inside a model, of which its library would write at most the name."""
-    for path, part in leaves(value):
+    for path, part in objects(value):
         if isinstance(part, FileCopy):
             raise Mismatch(
                 "a model of pydantic or msgspec cannot carry a FileCopy; "
@@ -136,9 +141,9 @@ def _check_all(codec: _Codec, found: list[Difference], written: Any, arrived: An
     """Refuse the differences of a value, unless sending what has arrived would change nothing more."""
     again = _run(codec.dump, arrived)
     is_stable = unmarked(again) == unmarked(written)
-    has_defaults = any(difference.is_default for difference in found)
-    if has_defaults and not any(_has_two_names(difference.field) for difference in found):
-        # The receiver is the first to validate a default, which may change its JSON once.
+    is_misnamed = any(_has_two_names(difference.field) for difference in found)
+    if any(difference.is_unvalidated for difference in found) and not is_misnamed:
+        # The receiver is the first to validate a default or a row, which may change its JSON once.
         is_stable = unmarked(_run(codec.dump, _run(codec.load, again))) == unmarked(again)
     for difference in found:
         _check(difference, is_stable=is_stable)
@@ -149,7 +154,7 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
 
     A value `is_stable` if sending what has arrived would change nothing more.
     """
-    path, sent, arrived, field, _ = difference
+    path, sent, arrived, field, *_ = difference
     if isinstance(sent, float) and not math.isfinite(sent):
         raise expected("a finite number", sent).inside(path)
     cls = type(arrived)
@@ -180,7 +185,7 @@ def _is_declared(difference: Difference) -> bool:
     annotation = getattr(difference.field, "annotation", None)
     own = type(difference.sent)
     other = type(difference.arrived)
-    is_converted = difference.is_default and difference.arrived is not None
+    is_converted = difference.is_unvalidated and difference.arrived is not None
     return own is other or _names(annotation, own) or (is_converted and _names(annotation, other))
 
 
@@ -188,7 +193,11 @@ def _warn(name: str, difference: Difference) -> None:
     place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
     own = type(difference.sent).__name__
     other = type(difference.arrived).__name__
-    if difference.is_default:
+    if isinstance(difference.sent, datetime) and is_equal(difference.sent, difference.arrived):
+        warn_sender(f"{place}: {lost_of_time(difference.sent)}")
+    elif difference.is_in_table:
+        warn_sender(f"{place} arrives validated, as {other}; create the row with model_validate()")
+    elif difference.is_default:
         warn_sender(f"{place}: its default arrives validated, as {other}; set `validate_default`")
     elif own == other:
         warn_sender(f"{place} arrives changed by a serializer or validator of the model")
@@ -218,13 +227,26 @@ def _mismatch(error: Any) -> Mismatch:
 
 
 def _pydantic(hint: Any) -> _Codec:
+    from flowctl.portable.converters import pydantic_readers  # few senders need it
+
     adapter = import_module("pydantic").TypeAdapter(hint)
 
+    read = pydantic_readers.reader(adapter)
+    has_tables = pydantic_readers.has_tables(adapter.core_schema)
+
     def write(value: Any) -> Any:
+        if has_tables:
+            _prepare_rows(value)
         return adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
 
-    codec = _with_unset_fields(write, adapter.validate_json, adapter.json_schema)
+    codec = _with_unset_fields(write, read, partial(pydantic_readers.json_schema, adapter))
     return codec if isinstance(hint, type) else codec._replace(validate=adapter.validate_python)
+
+
+def _prepare_rows(value: Any) -> None:
+    for _, part in objects(value):
+        if table_rows.is_table(type(part)):
+            table_rows.prepare(part)
 
 
 def _pydantic_1(cls: Any) -> _Codec:

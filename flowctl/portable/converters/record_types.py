@@ -5,16 +5,15 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import json
-import math
 import reprlib
 import sys
 import typing
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from functools import cached_property, partial
 from typing import Any, Callable
 
 from flowctl.portable.converters import unknown_fields
-from flowctl.portable.converters.differences import differences, field_names, leaves
+from flowctl.portable.converters.differences import differences, field_names, is_changed
 from flowctl.portable.converters.scalar_types import Converter, Mismatch, expected
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import UNSET
@@ -185,66 +184,52 @@ def _check_construction(
     value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
 ) -> None:
     """Construct a dataclass as its receiver will; refuse a field that this changes, and warn of a lost one."""
-    copy_written: Callable[[], Any] | None
     try:
-        copy_written = partial(json.loads, json.dumps(written))
-        is_json = True
+        text = json.dumps(written)
     except TypeError:
-        copy_written = _copier(written)
-        is_json = False
-    if copy_written is None:
-        _warn_of_generated(cls)
+        _try_with_copies(value, cls, written, read)
         return
-    arrived = _construct(cls, read(copy_written()))
-    for name in (field.name for field in dataclasses.fields(cls) if field.init):
-        own = getattr(value, name, None)
-        theirs = getattr(arrived, name, None)
-        if not (_is_changed(own, theirs) and _is_changed(read(copy_written())[name], theirs)):
-            continue
-        cause = f"the constructor of {cls.__name__} runs again, and must leave its result as it is"
-        if is_json:
-            change = f"{reprlib.repr(own)} would arrive as {reprlib.repr(theirs)}"
-            raise Mismatch(f"{change}; {cause}", f".{name}")
-        # Arrays are compared only approximately.
-        warn_sender(f"{cls.__name__}.{name} arrives with another value; {cause}")
+    arrived = _construct(cls, read(json.loads(text)))
+    for name in _changed_fields(value, arrived, lambda: read(json.loads(text))):
+        own, theirs = (reprlib.repr(getattr(one, name, None)) for one in (value, arrived))
+        raise Mismatch(f"{own} would arrive as {theirs}; {_runs_again(cls)}", f".{name}")
     warn_of_unsent(value, arrived)
 
 
-def _copier(written: dict[str, Any]) -> Callable[[], Any] | None:
-    """Return a function that copies fields with arrays and tables; None if they have no independent copy."""
-    import pickle  # `deepcopy` of a table shares the lists in its cells
+def _try_with_copies(
+    value: Any, cls: Any, written: dict[str, Any], read: Callable[[Any], dict[str, Any]]
+) -> None:
+    """Do the same for fields with arrays, tables or files; their comparison is approximate, so it only warns."""
+    from flowctl.portable.converters.trial_copies import NoCopy, TrialCopies  # takes time to load
 
-    if any(_is_in_file(part) for _, part in leaves(written)):
-        return None
-    try:
-        return partial(pickle.loads, pickle.dumps(written))
-    except (pickle.PicklingError, AttributeError, TypeError):
-        return None
-
-
-def _is_changed(own: Any, theirs: Any) -> bool:
-    """Return whether values differ by more than the rounding of a repeated computation."""
-    pairs = ((found.sent, found.arrived) for found in differences(own, theirs))
-    return not all(
-        isinstance(one, float)
-        and isinstance(other, float)
-        and math.isclose(one, other, rel_tol=1e-12)
-        for one, other in pairs
-    )
-
-
-def _is_in_file(value: Any) -> bool:
-    """Return whether a constructor would get the file of the sender, which it might change or use up."""
-    from flowctl.portable.formats.value_formats import type_name  # its imports take time
-
-    return type_name(type(value)) in ("file", "open file") or type(value).__name__ == "memmap"
+    with TrialCopies() as copies:
+        try:
+            arrived = _construct(cls, read(copies.copy(written)))
+            changed = list(_changed_fields(value, arrived, lambda: read(copies.copy(written))))
+        except NoCopy as error:
+            warn_sender(
+                f"the constructor of {cls.__name__} runs again where it arrives, and cannot be "
+                f"tried here ({error.__cause__}); send a FileCopy, or the content of the file"
+            )
+            return
+        for name in changed:
+            warn_sender(f"{cls.__name__}.{name} arrives with another value; {_runs_again(cls)}")
+        if copies.changed_files():
+            warn_sender(f"a file arrives with another content; {_runs_again(cls)}")
+        warn_of_unsent(value, arrived)
 
 
-def _warn_of_generated(cls: Any) -> None:
-    """Warn of the fields that each construction generates anew, where no construction can be tried."""
-    for field in dataclasses.fields(cls):
-        if not field.init and field.compare and field.default_factory is not dataclasses.MISSING:
-            _warn_of_field(cls, field.name)
+def _changed_fields(value: Any, arrived: Any, given: Callable[[], dict[str, Any]]) -> Iterator[str]:
+    """Yield the fields that the constructor has changed; `given` returns what it got."""
+    for field in dataclasses.fields(arrived):
+        theirs = getattr(arrived, field.name, None)
+        differs = field.init and is_changed(getattr(value, field.name, None), theirs)
+        if differs and is_changed(given()[field.name], theirs):
+            yield field.name
+
+
+def _runs_again(cls: Any) -> str:
+    return f"the constructor of {cls.__name__} runs again, and must leave its result as it is"
 
 
 def _warn_of_field(cls: Any, name: str) -> None:

@@ -13,8 +13,10 @@ from datetime import date, datetime, time, timedelta
 from pathlib import Path, PurePath
 from typing import Any, Callable, NamedTuple
 
+from flowctl.portable.converters.equal_changes import lost_of_time
 from flowctl.portable.formats.file_copies import FileCopy, is_file_of_call
 from flowctl.portable.formats.numpy_scalars import is_numpy
+from flowctl.portable.formats.sender_warnings import warn_sender
 
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
 _DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
@@ -198,7 +200,13 @@ def _file_copy(cls: type) -> Converter:
 
 def _decimal(cls: type) -> Converter:
     def read(value: Any) -> Any:
-        return cls(str(value))
+        number = cls(str(value))
+        if type(value) is float and len(number.normalize().as_tuple().digits) > sys.float_info.dig:
+            warn_sender(
+                f"a number with more than {sys.float_info.dig} digits may have been rounded before "
+                'it became a Decimal; send it as text, such as "19.99"'
+            )
+        return number
 
     form, schema = 'a decimal number such as "19.99"', {"format": "decimal", "examples": ["19.99"]}
     return _text(cls, str, read, form, schema, reads=(int, float))
@@ -217,6 +225,8 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
                 "send a datetime, or the name of the zone as another value"
             )
         _refuse_nanoseconds(value)
+        if cls is datetime and (warning := lost_of_time(value)):
+            warn_sender(warning)
         return value.isoformat()
 
     form = f'a {cls.__name__} such as "{example}"'

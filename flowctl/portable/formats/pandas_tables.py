@@ -15,6 +15,7 @@ from itertools import chain
 from typing import Any, Dict
 
 from flowctl.portable.formats.pandas_cells import tag, untag
+from flowctl.portable.formats.sender_warnings import warn_sender
 
 pd, np, pa = (import_module(name) for name in ("pandas", "numpy", "pyarrow"))
 
@@ -111,8 +112,22 @@ def _describe(index: Any) -> _Note:
         "names": tag(list(index.names)),
         "range": _range(index) if isinstance(index, pd.RangeIndex) else None,
         "multi": isinstance(index, pd.MultiIndex),
-        "freq": None if isinstance(index, pd.PeriodIndex) else getattr(index, "freqstr", None),
+        "freq": _frequency(index),
     }
+
+
+def _frequency(index: Any) -> str | None:
+    """Return the name of the frequency of an index; warn if the name omits a part of it, such as holidays."""
+    if isinstance(index, pd.PeriodIndex) or getattr(index, "freq", None) is None:
+        return None
+    with suppress(ValueError):
+        if pd.tseries.frequencies.to_offset(index.freqstr) == index.freq:
+            return str(index.freqstr)
+    warn_sender(
+        f"an index arrives without its frequency {index.freq!r}; set `index.freq = None`, "
+        "and set the frequency again where it arrives"
+    )
+    return None
 
 
 def _index(levels: list[Any], note: _Note) -> Any:
@@ -121,7 +136,7 @@ def _index(levels: list[Any], note: _Note) -> Any:
         found = [pd.RangeIndex(*note["range"])]
     index = pd.MultiIndex.from_arrays(found) if note["multi"] else found[0]
     if note["freq"]:
-        with suppress(ValueError):  # the name of a frequency omits its holidays
+        with suppress(ValueError):  # earlier releases named frequencies without their holidays
             index = type(index)(index, freq=note["freq"])
     index.names = untag(note["names"])
     return index

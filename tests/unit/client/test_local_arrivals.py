@@ -389,3 +389,41 @@ def test_no_call_gets_only_the_rest_of_an_open_file(tmp_path, last_row, reason):
 def test_a_step_lists_each_value_once_whichever_plugs_it_names():
     with LocalFlow():
         assert amounts.s([1, 100]).call() == [1, 100]
+
+
+nothing = App("nothing")
+
+
+@nothing.task
+def quota() -> int | None:
+    return None
+
+
+@nothing.task
+def limited(limit: int | None = 10) -> int | None:
+    return limit
+
+
+@nothing.task
+def triggered(days: int = 30) -> int:
+    return days
+
+
+@nothing.task
+def ignoring(_=None, limit: int | None = 10) -> int | None:
+    return limit
+
+
+for target in (limited, triggered, ignoring):
+    nothing.plug(quota, target)
+
+
+def test_a_default_that_replaces_the_none_of_a_plug_is_warned_of_once(capsys):
+    with LocalFlow() as local:
+        limited.call()
+        assert not capsys.readouterr().err
+        quota.call()
+        quota.call()
+        assert local.results(limited) == [10] * 3
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert "so `limit` has its default" in warning

@@ -159,6 +159,16 @@ def test_cells_in_the_forms_of_earlier_releases_are_read() -> None:
     np.testing.assert_array_equal(cells[4], np.array([[1], [2]], "int8"), strict=True)
 
 
+@pytest.mark.parametrize(
+    "frequency", [pd.DateOffset(months=1), pd.offsets.CustomBusinessDay(holidays=["2030-06-03"])]
+)
+def test_a_frequency_that_its_name_does_not_describe_is_warned_of(
+    folder: Folder, frequency: Any
+) -> None:
+    with pytest.warns(UserWarning, match="arrives without its frequency"):
+        assert folder.trip(pd.date_range("2030", periods=2, freq=frequency)).freq is None
+
+
 def test_a_subclass_warns_that_it_arrives_as_its_base(folder: Folder) -> None:
     with pytest.warns(UserWarning, match="this recarray arrives as a plain ndarray"):
         folder.dump(np.zeros(1, "i4,f8").view(np.recarray))

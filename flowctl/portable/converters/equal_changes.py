@@ -1,0 +1,86 @@
+"""Finds what a value loses although it arrives equal: the class of an enum, or the rules of a time zone."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from datetime import datetime, timezone
+from typing import Any
+
+from flowctl.portable.converters.differences import (
+    SEQUENCES,
+    Difference,
+    field_names,
+    fields_set,
+    is_equal,
+    model_fields,
+)
+
+_SETS = (set, frozenset)
+_PLAIN = frozenset({str, int, float, bool, type(None)})
+
+
+def lost_of_time(moment: datetime) -> str:
+    """Return a warning if a time with only its offset would compute differently; else nothing."""
+    zone = moment.tzinfo
+    if zone is None and moment.fold:
+        return (
+            "this datetime arrives without its `fold`, so as the first of two equal hours; "
+            "send moment.astimezone(timezone.utc)"
+        )
+    if zone is None or type(zone) is timezone:
+        return ""
+    offsets = {datetime(moment.year, month, 1, tzinfo=zone).utcoffset() for month in range(1, 13)}
+    if len(offsets) == 1:
+        return ""
+    return (
+        "this datetime arrives with a fixed offset instead of its time zone, so adding days "
+        "ignores daylight saving time; send moment.astimezone(timezone.utc), and call "
+        "astimezone(ZoneInfo(...)) where it arrives"
+    )
+
+
+def equal_changes(sent: Any, arrived: Any) -> Iterator[Difference]:
+    """Yield the parts of a model that `differences` takes as equal, but that arrive as something else."""
+    if isinstance(sent, enum.Enum):
+        if sent is not arrived and sent == arrived:
+            yield Difference("", sent, arrived, None)
+    elif isinstance(sent, datetime):
+        if lost_of_time(sent) and is_equal(sent, arrived) and not lost_of_time(arrived):
+            yield Difference("", sent, arrived, None)
+    elif isinstance(sent, (dict, *_SETS, *SEQUENCES)):
+        yield from _in_items(sent, arrived)
+    elif isinstance(sent, type(arrived)):
+        yield from _in_fields(sent, arrived)
+
+
+def _in_items(sent: Any, arrived: Any) -> Iterator[Difference]:
+    if type(arrived) is dict and type(sent) is not dict and is_equal(sent, arrived):
+        yield Difference("", sent, arrived, None)
+    for own, theirs in _item_pairs(sent, arrived):
+        for change in equal_changes(own, theirs):
+            yield change._replace(path=f"[...]{change.path}")
+
+
+def _in_fields(sent: Any, arrived: Any) -> Iterator[Difference]:
+    for name in field_names(type(arrived)):
+        own = getattr(sent, name, None)
+        if type(own) in _PLAIN:
+            continue
+        for change in equal_changes(own, getattr(arrived, name, None)):
+            is_default = name in model_fields(type(sent)) and name not in fields_set(sent)
+            is_default = is_default or change.is_default
+            yield change._replace(path=f".{name}{change.path}", is_default=is_default)
+
+
+def _item_pairs(sent: Any, arrived: Any) -> list[tuple[Any, Any]]:
+    """Return the keys and items of a collection that may change, each with what has arrived for it."""
+    pairs: Any = ()
+    if isinstance(sent, SEQUENCES) and isinstance(arrived, SEQUENCES):
+        pairs = () if _PLAIN.issuperset(map(type, sent)) else zip(sent, arrived)
+    elif isinstance(sent, dict) and isinstance(arrived, dict):
+        pairs = [*zip(sent, arrived), *zip(sent.values(), arrived.values())]
+    elif isinstance(sent, _SETS) and isinstance(arrived, _SETS):
+        members = {item: item for item in arrived}
+        pairs = ((item, members[item]) for item in sent if item in members)
+    return [pair for pair in pairs if type(pair[0]) not in _PLAIN]
