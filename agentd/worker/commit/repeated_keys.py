@@ -9,14 +9,10 @@ import logging
 from collections.abc import Iterable, Sequence
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.calls import Event
-from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of, other_arguments
+from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of, reuse_event
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
-
-KEY_REUSED = "key reused"
-"""The action of the event."""
 
 
 def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[ActiveCall]) -> None:
@@ -39,16 +35,12 @@ def check_held_keys(control: Control, calls: Iterable[ActiveCall]) -> None:
 
 
 def report_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> None:
-    """Add an event to each of these calls, and write it to the log; neither quotes an input."""
+    """Add an event to each of these calls, and write it to the log."""
     now = control.clock.now()
     events = [
-        Event(
-            id=0, at=now, kind="call", object=call.message.id, action=KEY_REUSED,
-            note=other_arguments([call.message.id]), network=call.route.socket.network,
-            run_id=call.message.run_id,
-        )
+        reuse_event(call.message.id, call.route.socket.network, now, call.message.run_id)
         for call in calls
-    ]  # fmt: skip
+    ]
     if events:
         control.store.events.add(events)
     for call, event in zip(calls, events, strict=True):

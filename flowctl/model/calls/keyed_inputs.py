@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 
 from msgspec import Raw, json
 
+from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Node, Step, nodes
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Message
@@ -65,6 +67,14 @@ def other_arguments(ids: Iterable[str]) -> str:
         f"the keys of {len(calls):,} calls were used again with other arguments, which are dropped "
         f"({first_of(calls)}); put what distinguishes the work into the key"
     )
+
+
+def reuse_event(call_id: str, network: str, at: datetime, run_id: str = "") -> Event:
+    """Return the event of a call whose key was sent again with other arguments; it quotes no input."""
+    return Event(
+        id=0, at=at, kind="call", object=call_id, action="key reused",
+        note=other_arguments([call_id]), network=network, run_id=run_id,
+    )  # fmt: skip
 
 
 def _of_message(message: Message) -> Fingerprint:
