@@ -199,12 +199,11 @@ def _begins_open_run() -> Any:
 
 
 def event_may_expire() -> Any:
-    """Return the condition that no retry depends on an event."""
+    """Return the condition that neither a retry nor the record of a call needs an event."""
     calls = CallRow.select(SQL("1")).where(CallRow.run_id == EventRow.run_id)
-    failure = CallRow.select(SQL("1")).where(CallRow.id == EventRow.object)
-    return ~(_is_of_gather() & fn.EXISTS(calls)) & ~(
-        (is_retry_event() | (EventRow.action == DROPPED_SENDS)) & fn.EXISTS(failure)
-    )
+    own_call = CallRow.select(SQL("1")).where(CallRow.id == EventRow.object)
+    is_part_of_record = is_retry_event() | (EventRow.action == DROPPED_SENDS)
+    return ~(_is_of_gather() & fn.EXISTS(calls)) & ~(is_part_of_record & fn.EXISTS(own_call))
 
 
 def is_retry_event() -> Any:

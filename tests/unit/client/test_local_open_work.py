@@ -228,6 +228,7 @@ def test_retention_keeps_a_key_whose_purged_message_can_return(flow, tmp_path):
 
 
 @pytest.mark.parametrize(("join", "results"), [("zip", [2]), ("latest", [])])
+@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
 def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
     flow, tmp_path, join, results
 ):
