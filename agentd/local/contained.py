@@ -45,7 +45,7 @@ class ContainedCode:
         self._reason = ""
         """Why the code cannot be loaded."""
         self.tasks: tuple[Task, ...] = ()
-        self.serve: Callable[[CallRequest], None]
+        self.serve: Callable[[CallRequest], None] = _refuse
         callbacks = ExecutorCallbacks(
             ended=lambda ended: self._outcomes.extend(outcome for _, outcome in ended),
             returned=lambda _items: None,  # it gets one call at a time
@@ -108,6 +108,10 @@ class ContainedCode:
             if key.fileobj in self._selector.get_map():  # an earlier event may have ended it
                 executor, stream = key.data
                 self._manager.handle_events(executor, stream, events)
+
+
+def _refuse(request: CallRequest) -> None:
+    request.answer({"error": "the local run has not begun"})
 
 
 def _for_local_run(assignment: Assignment) -> Assignment:

@@ -56,8 +56,29 @@ class SentCall:
         raise RuntimeError(_NO_WAITING) if is_of_handle else AttributeError(name)
 
 
-class _Refusal(Exception):
+class _Refusal(RuntimeError):
     """The worker has not accepted a send."""
+
+
+def send_at_once(call: dict[str, Any], parent_id: str, sends: list[tuple[Any, ...]]) -> None:
+    """Pass the fields of sends to the worker, which records them whatever becomes of this process.
+
+    One transaction of Django may have thousands of callbacks. So once the worker has accepted a send to a
+    socket, the next ones wait for no answer, and share the transactions of the worker.
+
+    Raises:
+        RuntimeError: the worker has refused them.
+    """
+    accepted = call.setdefault("accepted_sockets", set())
+    waits = any(
+        socket not in accepted or has_files(body.encode()) for socket, _, _, body, *_ in sends
+    )
+    pairs = [(parent_id, send) for send in sends]
+    try:
+        call["wire"].request(call["id"], AT_ONCE, pairs, waits=waits)
+    except RuntimeError as error:
+        raise _Refusal(error) from None
+    accepted.update(socket for socket, *_ in sends)
 
 
 def _refuse_outside_call(request: sending.Request) -> NoReturn:
@@ -172,23 +193,13 @@ class Sends(sending.Dispatcher):
     def _send_at_once(
         self, call: dict[str, Any], parent_id: str, request: sending.Request
     ) -> SentCall:
-        """Pass a message to the worker, which records it whatever happens to this process; raises _Refusal."""
+        """Send without waiting for an outcome; raises _Refusal."""
         from flowctl.portable.tasks.derived_ids import random_digits
 
         fields, _size = self._fields(call, request)
-        socket, body = fields[0], fields[3]
         # Not its position: the send at that position of the next attempt is another one.
         nonce = random_digits()
-        send = (*fields, "", False, request.tags, False, nonce)
-        # One transaction may have thousands of callbacks. When the worker has accepted a send to a
-        # socket, the next ones need no answer, and share the transactions of the worker.
-        accepted = call.setdefault("accepted_sockets", set())
-        waits = socket not in accepted or has_files(body.encode())
-        try:
-            call["wire"].request(call["id"], AT_ONCE, [(parent_id, send)], waits=waits)
-        except RuntimeError as error:
-            raise _Refusal(error) from None
-        accepted.add(socket)
+        send_at_once(call, parent_id, [(*fields, "", False, request.tags, False, nonce)])
         return self._handle(parent_id, nonce, fields)
 
     def _fields(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from inspect import currentframe
 from traceback import walk_stack
@@ -11,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from flowctl.portable.celery.messages import CELERY
 
 from ..commit_hooks import is_after_commit
-from ..sends import LARGEST, MOST_BYTES, MOST_SENDS
+from ..sends import LARGEST, MOST_BYTES, MOST_SENDS, send_at_once
 from ..values import LARGE, encode, write_json
 from ..wire import Wire
 from .alarms import alarms
@@ -19,6 +20,8 @@ from .alarms import alarms
 if TYPE_CHECKING:
     from flowctl.portable.celery.publishing import TaskMessage
     from flowctl.portable.django.messages import Enqueued
+
+    _Item = tuple[TaskMessage | Enqueued, bytes]
 
 HELD_FOR = 1.0
 """Seconds for which a send waits for the outcome of its call."""
@@ -55,7 +58,7 @@ class Outbox:
 
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
         self.call, self._request, self.prefix = call, request, prefix
-        self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
+        self._waiting: list[_Item] = []
         self._flushed: set[str] = set()
         """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
         self._of_canvas: set[str] = set()
@@ -82,12 +85,16 @@ class Outbox:
                 self._of_canvas.add(message.task_id)
             self._waiting.append((message, body))
             self._size += len(body)
-            if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
-                self.flush()
-            elif is_after_commit.get():
-                self._try_flush()
-            elif self._alarm is None and type(self.call["wire"]) is Wire:  # not in a local run
-                self._alarm = alarms.set(HELD_FOR, self._try_flush)
+            self._flush_if_due()
+
+    def _flush_if_due(self) -> None:
+        if is_after_commit.get():
+            with suppress(RuntimeError):
+                self._flush_with(self._commit_at_once)
+        if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
+            self.flush()
+        elif self._waiting and self._alarm is None and type(self.call["wire"]) is Wire:
+            self._alarm = alarms.set(HELD_FOR, self._flush_late)  # not in a local run
 
     def flush(self) -> None:
         """Commit the sends now; one that no message can carry waits for the outcome, which stores large values.
@@ -95,6 +102,9 @@ class Outbox:
         Raises:
             RuntimeError: the worker refused them; they stay here, and fail the call.
         """
+        self._flush_with(self._commit)
+
+    def _flush_with(self, commit: Callable[[list[_Item]], None]) -> None:
         with self._lock:
             ready = [item for item in self._waiting if len(item[1]) <= LARGEST]
             self._waiting = [item for item in self._waiting if len(item[1]) > LARGEST]
@@ -102,7 +112,7 @@ class Outbox:
             self._cancel_alarm()
             try:
                 if ready:
-                    self._commit(ready)
+                    commit(ready)
             except RuntimeError:
                 self._waiting += ready
                 raise
@@ -145,11 +155,17 @@ class Outbox:
             self._refusal = self._refusal or refusal
             raise refusal from None
 
-    def _commit(self, items: list[tuple[TaskMessage | Enqueued, bytes]]) -> None:
+    def _commit(self, items: list[_Item]) -> None:
         self.call["wire"].request(self.call["id"], "send", [self._send(*item) for item in items])
         self._flushed.update(message.task_id for message, _ in items)
 
-    def _try_flush(self) -> None:
+    def _commit_at_once(self, items: list[_Item]) -> None:
+        """Pass on the sends of `on_commit`, which may be thousands; see `send_at_once`."""
+        sends = [self._send(*item) for item in items]
+        send_at_once(self.call, self.call["id"], sends)
+        self._flushed.update(message.task_id for message, _ in items)
+
+    def _flush_late(self) -> None:
         with suppress(RuntimeError):
             self.flush()
 

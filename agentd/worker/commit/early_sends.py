@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import groupby
-from operator import itemgetter
 from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall
@@ -29,8 +28,10 @@ def commit_each(
     """
     calls = (running.members or [running]) if running else ()
     by_id = {str(call.message.id): call for call in calls}
-    for call_id, pairs in groupby(decoding.convert(head, list[tuple[str, Send]]), itemgetter(0)):
-        sends = tuple(send for _, send in pairs)
+    pairs = decoding.convert(head, list[tuple[str, Send]])
+    # The tasks of Celery and Django may repeat, unlike sends with keys.
+    for (call_id, _), group in groupby(pairs, lambda pair: (pair[0], bool(pair[1].task_id))):
+        sends = tuple(send for _, send in group)
         yield commit_sends(control, assignment, by_id.get(call_id), sends)
 
 
