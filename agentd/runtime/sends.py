@@ -87,6 +87,16 @@ def _refuse_outside_call(request: sending.Request) -> NoReturn:
     sending.refuse_outside_call(request)
 
 
+def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: bytes) -> None:
+    """Warn if this attempt has used a key before, with other arguments; the worker merges such sends."""
+    first = call.setdefault("keyed_bodies", {}).setdefault((socket, key), body)
+    if first != body:
+        from flowctl.portable.formats.fingerprints import fingerprint  # its imports take time
+
+        if fingerprint(first).differs(fingerprint(body)):
+            log.warning("a key of %s is used again with other arguments, which are dropped", socket)
+
+
 def _is_power_of_two(number: int) -> bool:
     return number & (number - 1) == 0
 
@@ -221,6 +231,8 @@ class Sends(sending.Dispatcher):
                 f"{request.task.name}(): the arguments have {len(body):,} bytes, the limit is "
                 f"{LARGEST >> 20} MiB; store the data elsewhere and send its location"
             )
+        if request.key:
+            _warn_of_other_arguments(call, socket, request.key, body)
         return (socket, request.key, delay, body.decode(), priority, lifetime), len(body)
 
     def _handle(self, parent_id: str, position: int | str, fields: tuple[Any, ...]) -> SentCall:

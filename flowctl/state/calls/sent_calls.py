@@ -14,11 +14,17 @@ from msgspec import structs
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.dropped_sends import DroppedSends
+from flowctl.model.calls.keyed_inputs import (
+    Fingerprints,
+    fingerprints_of,
+    other_arguments,
+    reuse_event,
+)
 from flowctl.model.ids import CallId, descendant_id
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
-from flowctl.state.calls.reused_keys import ReusedKeys
+from flowctl.state.calls.reused_keys import ReusedKeys, other_inputs, replace_inputs
 from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -49,6 +55,9 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
     for sender in senders:
         note_sends(database, sender.call.network, sender.further_calls)
         repeats = {c.id for c in sender.sent if c.id not in written or first[c.id] is not c}
+        if inputs := _keyed_inputs(sender, {call.id for call in sender.sent} - repeats):
+            delay = max(sent.delay for sent in sender.outgoing)
+            replace_inputs(database, sender.call.network, inputs, delay)
         if not repeats:
             continue
         if sender.may_repeat:
@@ -71,18 +80,28 @@ def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
 
 def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
+    network, now = sender.call.network, database.clock.now()
+    with_other_input = other_inputs(database, network, _keyed_inputs(sender, repeats))
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
     if sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
         reason = "a call with the same key exists"
         dropped = DroppedSends(attempt=sender.call.attempt, count=len(repeats), reason=reason)
-        sender.events += (dropped.event(sender.call, database.clock.now()),)
+        sender.events += (dropped.event(sender.call, now),)
     changed: dict[str, Any] = {"outputs": sender.call.outputs - len(repeats)}
-    if warning := _warning(database, repeats):
+    warning = _warning(database, repeats)
+    if with_other_input:
+        warning += f"warning: {other_arguments(with_other_input)}\n"
+        sender.events += tuple(reuse_event(id_, network, now) for id_ in with_other_input)
+    if warning:
         changed["output"] = hide_links(sender.call.output) + warning
     sender.call = structs.replace(sender.call, **changed)
     if sender.record:
         update(database, CallRow, [CallRow.id == sender.call.id], **changed)
+
+
+def _keyed_inputs(sender: Finished, ids: Collection[str]) -> Fingerprints:
+    return fingerprints_of(sent.message for sent in sender.outgoing if sent.message.id in ids)
 
 
 def _warning(database: Database, repeats: Collection[CallId]) -> str:

@@ -69,6 +69,23 @@ def unsendable() -> None:
     return object()
 
 
+@app.task
+def keyed(numbers: list[int]) -> None:
+    for number in numbers:
+        note.options(key="k").send(number)
+
+
+def test_a_key_with_other_arguments_causes_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    with LocalFlow():
+        keyed.call([1, 2])
+        assert "a key of tasks.note is used again with other arguments" in caplog.text
+        later = keyed.send([3])
+        assert "other arguments" in later.call.output
+        assert [sends.reason for sends in later.dropped_sends] == [
+            "a call with the same key exists"
+        ]
+
+
 def test_sends_of_on_commit_leave_although_the_attempt_fails(tmp_path: Path) -> None:
     (tmp_path / "blog.py").write_text(DJANGO)
     command = [sys.executable, "-c", "import blog; blog.main()"]
