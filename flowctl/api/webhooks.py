@@ -56,8 +56,10 @@ class WebhookHandler:
         socket = None
         try:
             with sending(), within(_TIMEOUT):
-                control, socket_id = self._session.control, request.path_params["id"]
-                socket = await asyncio.to_thread(self._known.webhook, control, socket_id)
+                address = request.path_params["id"]
+                socket = await asyncio.to_thread(
+                    self._known.webhook, self._session.control, address
+                )
             body = await body_of(request, self._limits)
             # A repeated ID with another body is for the log: answers reveal nothing.
             with sending(), within(_TIMEOUT), send_warnings.shown_by(_log.warning):
@@ -70,7 +72,8 @@ class WebhookHandler:
 
     def _accept(self, socket: Socket, headers: dict[str, str], body: bytes) -> Response:
         control, encoding = self._session.control, headers.get("content-encoding", "")
-        found = webhooks.authenticate(control, self._keys, socket, headers, body) or webhooks.read(
+        verification = webhooks.authenticate(control, self._signing_secrets, socket, headers, body)
+        found = verification or webhooks.read(
             socket, headers, http_bodies.decompress(body, encoding, self._limits.body)
         )
         if isinstance(found, webhooks.Verification):
@@ -82,6 +85,10 @@ class WebhookHandler:
             calls.send(control, socket, [found.payload], found.options, ids=ids)
         # Slack requires this status, and would show a body to its user.
         return Response(headers={"Flowctl-Call": ids[0]})
+
+    def _signing_secrets(self, socket: Socket) -> list[str]:
+        stored = self._known.secrets(self._session.control, socket.network)
+        return webhooks.signing_secrets(self._keys, socket, stored)
 
     async def _report(self, socket: Socket | None, reason: str) -> None:
         control, key = self._session.control, (socket.id if socket else "", reason)

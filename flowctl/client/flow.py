@@ -38,6 +38,7 @@ from flowctl.services.networks import (
     recipes,
     rollouts,
     sockets,
+    webhook_addresses,
     withdrawn_code,
 )
 from flowctl.services.records import call_selectors
@@ -148,6 +149,27 @@ class Flow:
         The call is not looked up, because its record exists only once a worker has received it.
         """
         return Handle(self._session, recorded_call(call_id))
+
+    def webhook_path(self, socket: str) -> str:
+        """Return the path at which `flowctl serve` answers a webhook, such as `/hooks/f48d00fd...`.
+
+        Raises:
+            Denied: the account may not send in its network.
+            InvalidInput: the socket is not a webhook.
+        """
+        control = self._session.control
+        record = sockets.find(control, socket)
+        paths = webhook_addresses.paths(control, record.network)
+        if record.name not in paths:
+            raise InvalidInput(
+                f"{record.name} is not a webhook", remedy="add `webhook` to the socket"
+            )
+        return paths[record.name]
+
+    def replace_webhook_path(self, socket: str) -> str:
+        """Give a webhook a new address and return its path, as `flowctl update socket --new-address` does."""
+        control = self._session.control
+        return webhook_addresses.replace_address(control, sockets.find(control, socket))
 
     def waits(self, processor: str = "") -> list[Wait]:
         """Return what waits in the database, by socket and reason, as `flowctl ls waits` does.

@@ -87,6 +87,11 @@ def _socket(control: Control, name: str) -> Sheet:
         sockets.as_shown(control, found), all_plugs, now, waiting, moving
     )
     sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [found])))
+    if found.spec.webhook:
+        from flowctl.services.networks import webhook_addresses
+
+        path = webhook_addresses.visible_paths(control, found.network).get(found.name, "")
+        sheet = flow_views.with_webhook(sheet, found, found.spec.webhook, path)
     if found.spec.webhook is None and not found.paused:
         return sheet
     from flowctl.planning.findings import paused_socket

@@ -84,6 +84,13 @@ def _socket(desired: Desired) -> Run:
     return run
 
 
+def _replace_address(control: Control, address: str, _argument: str) -> str:
+    """Return the new path of the webhook."""
+    from flowctl.services.networks import sockets, webhook_addresses
+
+    return webhook_addresses.replace_address(control, sockets.find(control, address))
+
+
 def _network(verb: str) -> Run:
     def run(control: Control, name: str, _argument: str) -> Requested:
         from flowctl.services.networks import network_requests
@@ -186,6 +193,10 @@ OPERATIONS = (
     Operation(("copy",), _PROCESSOR, _copy("processor"), command="copy processor"),
     Operation(("pause",), frozenset({"socket"}), _socket(Desired.PAUSED), command="pause socket"),
     Operation(("resume",), frozenset({"socket"}), _socket(Desired.RUNNING), command="resume socket"),
+    Operation(
+        ("readdress",), frozenset({"socket"}), _replace_address, Danger.SEVERE, "update socket --new-address",
+        prompts=True,
+    ),
     Operation(("pause",), _NETWORK, _network("pause"), command="pause network"),
     Operation(("resume",), _NETWORK, _network("resume"), command="resume network"),
     Operation(("start",), _NETWORK, _network("start"), command="start network"),

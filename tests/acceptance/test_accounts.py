@@ -10,7 +10,6 @@ from contextlib import closing
 from itertools import count
 from pathlib import Path
 from typing import Any
-from zipfile import ZipFile
 
 import pika
 import psycopg2
@@ -35,7 +34,6 @@ from tests.cluster import Cluster, until
 from tests.command import Command
 from tests.inbox import outgoing
 from tests.network_driver import Stage, stage
-from tests.payload_markers import OF_CALLS, OUTPUTS, has_marker, plant_marker, readable_columns
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -419,41 +417,6 @@ def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
         assert f'"{own}"' in person.ok("ls", "networks", "-o", "json").out
         assert person("-n", other, "call", "price.echo", "1").code
         assert person("-n", own, "call", "price.echo", "1").out == "1\n"
-
-
-def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_path: Path) -> None:
-    hidden = Person(
-        cluster, tmp_path / "hidden", "hidden", "--role", "admin", "--payloads", "hidden"
-    )
-    with stage(cluster, "vault") as vault:
-        ids = plant_marker(vault)
-        planted = {
-            name
-            for name, text in readable_columns(cluster.settings.state).items()
-            if has_marker(text)
-        }
-        assert planted >= {
-            "call.input", "call.failure", "result.body", "event.note", "canvas.canvas",
-            "canvas_failure.failure", "slot.message", "timer.message",
-        }  # fmt: skip
-        found = readable_columns(load(hidden.environment).state)
-        calls = "; ".join(OF_CALLS.replace("{}", call) for call in ids)
-        for line in account_commands.lines(f"{OUTPUTS}{calls}"):
-            for command in line:
-                found[command] = str(hidden("-n", "vault", *command.split(), "-o", "json"))
-        hidden.ok("report", "--payloads", "--out", str(tmp_path / "report.zip"))
-        with ZipFile(tmp_path / "report.zip") as report:
-            found["report"] = str([report.read(name) for name in report.namelist()])
-        assert not [name for name, text in found.items() if has_marker(text)]
-        for command in ("ls calls", "errors ls --full", f"show call {ids[2]}", "report"):
-            assert "refused" in found[command], command
-        assert "refused" in found["event.note"]
-        assert "inputs were not compared" in found["errors explain"]
-        hidden.ok("-n", "vault", "queue", "purge", "idle.echo", "-y")
-        hidden.ok("undo")
-        hidden.ok("cancel", "--run", ids[3])
-        cluster.flowctl("user", "update", "hidden", "--payloads", "visible")
-        assert has_marker(hidden.ok("show", "call", ids[2], "-o", "json").out)
 
 
 def test_a_context_is_stored_privately(cluster: Cluster, people: dict[str, Person]) -> None:

@@ -17,6 +17,7 @@ from flowctl.config.settings import load
 from flowctl.exit_codes import DENIED, NOT_FOUND
 from flowctl.model.ids import CallId
 from flowctl.services.calls.run_progress import RunProgress
+from flowctl.services.networks import webhook_addresses
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.idle import PIDS, until_idle, until_spare
@@ -171,7 +172,7 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         result = api("POST", socket, token, json=3, headers=later).headers["location"]
         until(lambda: api("GET", result, token).status_code == 200, "the call ends")
         assert api("GET", result, token).json() == 12
-        hook = "/hooks/" + shop.control.store.flows.socket("price.signed", "shop").id
+        hook = webhook_addresses.paths(shop.control, "shop")["price.signed"]
         signature = "sha256=" + hmac.digest(b"It's a Secret to Everybody", b"5", "sha256").hex()
         accepted = api("POST", hook, data=b"5", headers={"X-Hub-Signature-256": signature})
         assert shop.values([CallId(accepted.headers["flowctl-call"])]) == [20]

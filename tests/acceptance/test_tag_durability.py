@@ -50,7 +50,7 @@ def found(cluster: Cluster, *selector: str) -> list[tuple[str, str]]:
 
 def test_the_tags_of_a_webhook_are_in_backups_and_dumps(cluster: Cluster, tmp_path: Path) -> None:
     with cluster.control() as control:
-        (hook,) = [item.id for item in control.store.flows.sockets("shop") if item.name == "p.take"]
+        (hook,) = control.store.flows.webhook_addresses("shop").values()
     api = Api(cluster)
     try:
         assert api("POST", f"/hooks/{hook}", json={"id": "w1"}).ok

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 import requests
 
-from flowctl import LocalFlow
+from flowctl import Flow, LocalFlow
 from tests.api import Api
 from tests.browser import open_page, start_browser
 from tests.cluster import Cluster
@@ -256,3 +256,16 @@ def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:
     finally:
         flowctl("rename", "network", "store", "shop")
         flowctl("rename", "processor", "hooks", "inbox")
+
+
+def test_a_replaced_address_ends_in_a_running_server(api: Api) -> None:
+    first = address(api, "inbox.plain")
+    assert api("POST", first, json={}).ok
+    printed = api.cluster.flowctl("update", "socket", "inbox.plain", "--new-address", "-y")
+    second = address(api, "inbox.plain")
+    assert second in printed
+    assert (api("POST", first, json={}).status_code, api("POST", second, json={}).ok) == (404, True)
+    with Flow("shop", state=api.cluster.settings.state, broker=api.cluster.settings.broker) as flow:
+        third = flow.replace_webhook_path("inbox.plain")
+        assert flow.webhook_path("inbox.plain") == third
+    assert (api("POST", second, json={}).status_code, api("POST", third, json={}).ok) == (404, True)

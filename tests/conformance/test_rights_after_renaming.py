@@ -1,4 +1,4 @@
-"""Accounts and tokens keep reading the earlier calls of what was renamed; heirs of its name do not."""
+"""Accounts and tokens keep reading the earlier calls of what was renamed; heirs of a name do not."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, renaming
+from flowctl.services.networks import networks, renaming, undo
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import OWNER, Team
@@ -86,6 +86,44 @@ def test_a_renamed_network_inherits_no_rights_in_a_deleted_one(control: Control)
     networks.delete(control, "mail")
     renaming.rename_network(control, "shop", "mail")
     assert tokens.list_tokens(control)[0].networks == ("mail~deleted",)
+
+
+def delete_and_reuse(control: Control, way: str) -> None:
+    """Record a call of `shop`, delete it, give its name to another network, and record a call of that one."""
+    record(control, EARLY)
+    networks.delete(control, "shop")
+    stores.apply(control.store, stores.shop(name="shop" if way == "apply" else "mail"))
+    if way == "rename":
+        renaming.rename_network(control, "mail", "shop")
+    record(control, LATE)
+
+
+@pytest.mark.quick("sqlite")
+@pytest.mark.parametrize("way", ["apply", "rename"])
+def test_a_limited_store_reads_nothing_of_a_deleted_network(control: Control, way: str) -> None:
+    delete_and_reuse(control, way)
+    heir = control.store.limit_to(["shop"])
+    assert (listed(heir), sorted(listed(control.store))) == ([LATE], [EARLY, LATE])
+    assert "delete" not in {entry.action for entry in heir.journal.entries()}
+    assert "delete" in {entry.action for entry in control.store.journal.entries()}
+
+
+def test_an_undone_deletion_returns_the_records(control: Control) -> None:
+    record(control, EARLY)
+    networks.delete(control, "shop")
+    undo.undo(control, control.store.journal.entries()[0].id)
+    assert listed(control.store.limit_to(["shop"])) == [EARLY]
+
+
+def test_accounts_read_nothing_of_a_deleted_network(team: Team, tmp_path: Path) -> None:
+    with opened(tmp_path, team.url(OWNER)) as control:
+        delete_and_reuse(control, "rename")
+    team.add("next_viewer", networks=("shop",))
+    team.add("next_caller", Role.CALLER, networks=("shop",), sockets=("shop/parse.rows",))
+    for name in ("next_viewer", "next_caller"):
+        for query in ("SELECT id FROM call", "SELECT call_id FROM result"):
+            assert team.sql(name, query) == [(LATE,)]
+    assert team.sql("next_viewer", "SELECT action FROM journal") == [("rename",)]
 
 
 def test_accounts_follow_the_network_and_the_socket(team: Team, tmp_path: Path) -> None:

@@ -29,17 +29,24 @@ from flowctl.cli.frame.options import (
     with_plug_options,
 )
 from flowctl.cli.frame.output import print_message, show_done
-from flowctl.cli.frame.parameters import Wait
+from flowctl.cli.frame.parameters import Wait, Yes
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import CanvasKeys
-from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec, Source, SourceKind
+from flowctl.model.networks.flow import (
+    PlugSpec,
+    ProcessorSpec,
+    Socket,
+    SocketSpec,
+    Source,
+    SourceKind,
+)
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.load.build import default_module
 from flowctl.render.networks.changes import plan_document
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, plugs, sockets, tasks
+from flowctl.services.networks import network_edits, plugs, sockets, tasks, webhook_addresses
 from flowctl.services.networks.recipes import Plan
 
 app = command_app(cls=KindGroup)
@@ -124,7 +131,8 @@ def _with_source(
     name="socket",
     epilog=(
         "flowctl update socket price.refresh --interval 10m\n"
-        "flowctl update socket price.refresh --no-schedule"
+        "flowctl update socket price.refresh --no-schedule\n"
+        "flowctl update socket tasks.receive --new-address"
     ),
 )
 @field_options(
@@ -145,6 +153,11 @@ def socket(
     schema: Schemas = None,
     join_mode: JoinRule = None,
     by_run: ByRun = None,
+    new_address: Annotated[
+        bool,
+        typer.Option("--new-address", help="Replace the address of its webhook; cannot be undone."),
+    ] = False,
+    yes: Yes = False,
     **given: Any,
 ) -> None:
     """Change a socket."""
@@ -161,9 +174,25 @@ def socket(
             schedule=schedule,
             schemas=found.spec.schemas | schemas_of(schema or []),
         )
+        if new_address:
+            if desired != found.spec:
+                raise InvalidInput("give --new-address or other changes, not both")
+            _replace_address(session, control, found, yes=yes)
+            return
         change = network_edits.with_socket(found.processor, desired, was=found.spec)
         planned = network_edits.edit(control, found.network, change)
         _carry_out(session, control, planned, "socket", found.name)
+
+
+def _replace_address(session: Session, control: Control, socket: Socket, *, yes: bool) -> None:
+    if socket.spec.webhook:
+        question = (
+            f"Replace the address of {socket.name}? Its senders get 404 until they use the new one."
+        )
+        session.confirm(question, yes=yes)
+    path = webhook_addresses.replace_address(control, socket)
+    sentence = f"webhook {socket.name}: POST {path} (flowctl serve)"
+    show_done(session.flags, "socket", socket.name, sentence, {"webhook": path})
 
 
 @app.command(

@@ -90,6 +90,11 @@ class Account(Struct, frozen=True, kw_only=True):
         """All rights that it has."""
         return (RIGHTS[self.role] | frozenset(self.granted)) - frozenset(self.revoked)
 
+    @property
+    def reads_messages(self) -> bool:
+        """Whether it reads whole messages: whoever can send or move them needs no link to pass an approval."""
+        return self.role in DAEMONS or bool(self.rights - {Right.READ, Right.APPROVE})
+
     def may(self, right: Right, network: str = "") -> bool:
         """Return whether it has a right in a network; without a network, in all of them."""
         return right in self.rights and (not self.networks or network in self.networks)

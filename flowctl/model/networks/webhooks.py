@@ -10,7 +10,7 @@ from msgspec import Struct
 from flowctl.model.declarations import RecipeKey
 
 PATH = "/hooks/"
-"""The address of a webhook is this with the ID of its socket, which is random and outlasts a renaming."""
+"""The address of a webhook is this with a random text, which outlasts a renaming."""
 REFUSED = "refused"
 """The action of events about deliveries that a webhook did not accept."""
 

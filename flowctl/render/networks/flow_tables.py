@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
@@ -25,7 +26,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.waits import Join
-from flowctl.model.networks.webhooks import PATH
+from flowctl.model.networks.webhooks import PATH, Webhook
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 
 if TYPE_CHECKING:
@@ -329,13 +330,22 @@ def _partitions(spec: SocketSpec) -> dict[str, str]:
     return {key: ", ".join(str(part) for part in parts if part) for key, parts in found.items()}
 
 
-def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:
-    if (webhook := socket.spec.webhook) is None:
-        return ()
+def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> Sheet:
+    """Return the sheet of a socket with its webhook; `path` is empty if the user may not read it."""
     secrets = " or ".join(webhook.secrets())
     signature = f"{webhook.signature}, with secret {secrets}" if secrets else "none"
-    address = f"POST {PATH}{socket.id}" if socket.id else "the address needs the right send"
-    return ("webhook", address), ("signature", signature)
+    address = f"POST {path}" if path else "the address needs the right send"
+    added = [("webhook", address), ("signature", signature)]
+    if path == PATH + socket.id and not secrets:
+        remedy = f"flowctl update socket {socket.network}/{socket.name} --new-address"
+        added.append(
+            ("warning", f"accounts without the right send could read this address: {remedy}")
+        )
+    return dataclasses.replace(
+        sheet,
+        properties=(*sheet.properties, *added),
+        document=sheet.document | ({"webhook": path} if path else {}),
+    )
 
 
 def _fields_of(socket: Socket, inbound: Sequence[Plug]) -> list[Field]:
@@ -366,11 +376,8 @@ def socket_sheet(
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(_fields_of(socket, inbound), socket, now)
-        + _own_limits(socket.spec)
-        + _webhook(socket),
+        properties=properties(_fields_of(socket, inbound), socket, now) + _own_limits(socket.spec),
         document=builtin(socket)
-        | ({"webhook": PATH + socket.id} if socket.spec.webhook and socket.id else {})
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
         tables=tuple(item for item in tables if item[1].rows),

@@ -20,12 +20,25 @@ _DELETED = "~deleted"
 
 
 def warnings(control: Control, network: str) -> list[str]:
-    """Return what a plan for a new network reports about the rights that `end` will end."""
-    if not (logins := _former_logins(control, network)):
-        return []
-    return [
-        f"rights in the deleted network {network} will not apply to this one: {', '.join(logins)}"
-    ]
+    """Return what a plan for a new network reports about the rights that `end` will end, and about what stays."""
+    notes = []
+    if logins := _former_logins(control, network):
+        names = ", ".join(logins)
+        notes.append(f"rights in the deleted network {network} will not apply to this one: {names}")
+    if (
+        not control.limits()
+        and control.store.flows.has_deleted_records(network)
+        and _has_logins(control)
+    ):
+        notes.append(
+            f"users of this network will not read the records of the deleted network {network}, but they get"
+            f" its keys, and the messages that it has left in queues and in the trash (flowctl queue ls -n {network})"
+        )
+    return notes
+
+
+def _has_logins(control: Control) -> bool:
+    return control.has_accounts() or bool(control.store.tokens.list_tokens())
 
 
 def end(control: Control, network: str) -> None:

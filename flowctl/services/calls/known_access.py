@@ -67,8 +67,9 @@ class KnownAccess:
         self._tokens.answers = store.tokens.by_digest()
         revision = current_revision(control)
         if revision != self._revision:
-            hooks = [socket for socket in store.flows.sockets() if socket.spec.webhook]
-            self._webhooks.answers = {socket.id: socket for socket in hooks}
+            addresses = store.flows.webhook_addresses()
+            hooks = [socket for socket in store.flows.sockets() if socket.id in addresses]
+            self._webhooks.answers = {addresses[socket.id]: socket for socket in hooks}
             self._revision = revision
         signed = {
             socket.network

@@ -6,7 +6,7 @@ import base64
 import hashlib
 import json
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -20,6 +20,7 @@ from flowctl.model.calls.values import BYTES
 from flowctl.model.calls.webhook_signatures import Headers
 from flowctl.model.ids import CallId, call_ids, is_id
 from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
 from flowctl.portable.formats.references import ids_in, references_in
 from flowctl.services.access.secret_keys import PrivateKeys
@@ -60,13 +61,13 @@ class Delivery(NamedTuple):
             argument_checks.check(control, socket, [self.payload], is_delivery=True)
 
 
-def find(control: Control, socket_id: str) -> Socket:
+def find(control: Control, address: str) -> Socket:
     """Return the socket of a webhook by the end of its address.
 
     Raises:
         NotFound: there is none; the message names no others.
     """
-    socket = control.store.flows.socket_with_id(socket_id) if is_id(socket_id) else None
+    socket = control.store.flows.socket_with_address(address) if is_id(address) else None
     if socket is None or socket.spec.webhook is None:
         remedy = "`flowctl show socket NAME` prints the address"
         raise NotFound("webhook", "", message="no webhook has this address", remedy=remedy)
@@ -74,7 +75,11 @@ def find(control: Control, socket_id: str) -> Socket:
 
 
 def authenticate(
-    control: Control, keys: PrivateKeys, socket: Socket, headers: Headers, body: bytes
+    control: Control,
+    secrets_of: Callable[[Socket], list[str]],
+    socket: Socket,
+    headers: Headers,
+    body: bytes,
 ) -> Verification | None:
     """Check the signature of a request; return the answer if it is a verification, which has none.
 
@@ -88,7 +93,7 @@ def authenticate(
     is_short = webhook.signature is Scheme.SLACK and len(body) <= _MAX_SSL_CHECK
     if is_short and b"ssl_check=1" in body.split(b"&"):
         return Verification()
-    secrets = _secrets(control, keys, socket)
+    secrets = secrets_of(socket)
     if webhook.signature is Scheme.STANDARD and (challenge := headers.get("webhook-challenge")):
         response = webhook_signatures.challenge_response(secrets[0], challenge)
         return Verification(headers={"webhook-challenge-response": response})
@@ -96,9 +101,10 @@ def authenticate(
     return None
 
 
-def _secrets(control: Control, keys: PrivateKeys, socket: Socket) -> list[str]:
+def signing_secrets(keys: PrivateKeys, socket: Socket, of_network: Sequence[Secret]) -> list[str]:
+    """Return the values with which the sender of a webhook may sign."""
     names = _webhook(socket).secrets()
-    stored = {secret.name: secret for secret in control.store.secrets.list_secrets(socket.network)}
+    stored = {secret.name: secret for secret in of_network}
     if not (found := [stored[name] for name in names if name in stored]):
         name = f"{socket.network}/{names[0]}"
         raise Misconfigured(f"secret {name} has no value", remedy=f"flowctl secret set {name}")

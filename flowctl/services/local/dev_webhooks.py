@@ -11,9 +11,9 @@ from contextlib import suppress
 from functools import partial
 
 from flowctl.errors import Misconfigured
-from flowctl.model.networks.webhooks import PATH
 from flowctl.process.hardening import end_with_parent
 from flowctl.services.control import Control
+from flowctl.services.networks import webhook_addresses
 from flowctl.system.polling import poll
 
 _START_TIMEOUT = 60.0
@@ -37,10 +37,10 @@ class WebhookServer:
         Raises:
             Misconfigured: the server does not start.
         """
-        hooks = [own for own in self._control.store.flows.sockets(network) if own.spec.webhook]
-        if hooks and (self._process is None or self._process.poll() is not None):
+        paths = webhook_addresses.paths(self._control, network)
+        if paths and (self._process is None or self._process.poll() is not None):
             self._start()
-        return {hook.name: f"{self._address}{PATH}{hook.id}" for hook in hooks}
+        return {name: self._address + path for name, path in paths.items()}
 
     def close(self) -> None:
         """End the server."""

@@ -153,7 +153,9 @@ def restrict_filter(control: Control, log_filter: Filter) -> Filter:
         )
     if network not in control.networks:
         raise NotFound("network", network)
-    return replace(log_filter, network=network)
+    # Earlier lines are those of another network with this name.
+    starts = (log_filter.since, control.store.flows.name_taken_at(network))
+    return replace(log_filter, network=network, since=max(filter(None, starts), default=None))
 
 
 def visible(control: Control, lines: Iterable[Line]) -> list[Line]:

@@ -149,7 +149,7 @@ class _Report:
         from flowctl.state.backup.excerpts import Excerpts, lines
 
         sockets = self._control.store.flows.sockets()
-        # The ID of a socket is the address of its webhook.
+        # A webhook from before 0.7.0 has the ID of its socket as its address.
         other_ids = {socket.id: new_id() for socket in sockets if socket.spec.webhook}
         secrets = [
             *other_ids,

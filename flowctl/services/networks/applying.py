@@ -18,7 +18,6 @@ from flowctl.errors import Denied
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
-from flowctl.model.networks.webhooks import PATH
 from flowctl.planning import rollout_reports
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.changes.diff import Changes, with_edited
@@ -33,6 +32,7 @@ from flowctl.services.networks import (
     recipes,
     renamed_queues,
     rollouts,
+    webhook_addresses,
 )
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.services.sources.env_files import SHELL
@@ -242,9 +242,8 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
 
 def _webhook_addresses(control: Control, network: NetworkSpec) -> Iterator[str]:
     if any(own.webhook for spec in network.processors for own in spec.sockets):
-        for socket in control.store.flows.sockets(network.name):
-            if socket.spec.webhook:
-                yield f"webhook {socket.name}: POST {PATH}{socket.id} (flowctl serve)"
+        for name, path in webhook_addresses.visible_paths(control, network.name).items():
+            yield f"webhook {name}: POST {path} (flowctl serve)"
 
 
 def by_dependency(plans: Sequence[Plan]) -> list[Plan]:

@@ -74,7 +74,7 @@ def present_address(control: Control, address: str) -> str:
 def as_shown(control: Control, socket: Socket) -> Socket:
     """Return a socket without its ID if that would let the user call it without the right.
 
-    The ID is the address of a webhook, and one without a signature needs nothing else.
+    A webhook from before 0.7.0 has the ID as its address until that is replaced.
     """
     if socket.spec.webhook is None or socket.spec.webhook.secrets():
         return socket

@@ -11,9 +11,10 @@ from pathlib import Path
 
 from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.failpoints import reach
-from flowctl.model.cluster.stored_values import StoredValue
+from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.services.control import Control
 from flowctl.services.values.stores import open_value_store, place_of, store_errors
+from flowctl.text.approval_links import hide_links_in_chunks
 from flowctl.text.formatting import size
 
 log = logging.getLogger(__name__)
@@ -71,6 +72,10 @@ def get(control: Control, value_id: str, path: Path, *, may_link: bool = True) -
     """
     value = find(control, value_id)
     path.unlink(missing_ok=True)
+    if _hides_links(control, value):
+        with path.open("wb") as file:
+            file.writelines(chunks(control, value))
+        return
     with _reading(control, value):
         open_value_store(control, value.store).get(value_id, path, may_link=may_link)
     _check_size(control, value, path.stat().st_size)
@@ -78,6 +83,17 @@ def get(control: Control, value_id: str, path: Path, *, may_link: bool = True) -
 
 def chunks(control: Control, value: StoredValue) -> Iterator[bytes]:
     """Yield the content of a value; the errors are those of `get`."""
+    content = _stored_chunks(control, value)
+    yield from hide_links_in_chunks(content) if _hides_links(control, value) else content
+
+
+def _hides_links(control: Control, value: StoredValue) -> bool:
+    """Return whether the account may not read the links of approvals; in the database, the server masks them."""
+    account = control.store.accounts.cached if value.store != DATABASE else None
+    return account is not None and not account.reads_messages
+
+
+def _stored_chunks(control: Control, value: StoredValue) -> Iterator[bytes]:
     length = 0
     with _reading(control, value):
         for chunk in open_value_store(control, value.store).chunks(value.id):

@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
-FUNCTIONS = """
+NOT_OF_DELETED = (
+    "NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted"
+    " WHERE deleted.name = network AND at > deleted.since AND at <= deleted.until)"
+)
+"""The condition that a record is not that of a deleted network whose name is in use again."""
+
+FUNCTIONS = f"""
 -- As `NameHistory.present`, for a network (`shop.`) or a socket.
 CREATE OR REPLACE FUNCTION flowctl_present_name(name text, moment bigint) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
@@ -39,6 +45,23 @@ LANGUAGE sql STABLE SECURITY DEFINER ROWS 2 COST 1 SET search_path = @schema, pg
     WHERE rtrim(flowctl_present_name(name || '.', until), '.') = ANY ((SELECT flowctl_networks())::text[])
 $$;
 
+-- The periods in which these names meant deleted networks. None for daemons, which continue the calls left by those.
+CREATE OR REPLACE FUNCTION flowctl_deleted_periods() RETURNS TABLE (name text, since bigint, until bigint)
+LANGUAGE plpgsql STABLE SECURITY DEFINER ROWS 1 COST 1 SET search_path = @schema, pg_temp AS $$
+BEGIN
+    IF EXISTS (SELECT 1 FROM deleted_network) AND flowctl_networks() IS NOT NULL AND flowctl_is_person() THEN
+        RETURN QUERY SELECT deleted.name::text, deleted.since, deleted.until FROM deleted_network AS deleted
+        WHERE deleted.name IN (SELECT own.name FROM flowctl_periods() AS own);
+    END IF;
+END
+$$;
+
+-- Whether a call or canvas is recorded in one of those periods.
+CREATE OR REPLACE FUNCTION flowctl_is_of_deleted(call_id text) RETURNS boolean
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT EXISTS (SELECT 1 FROM call WHERE id = call_id COLLATE "C" AND NOT {NOT_OF_DELETED})
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_has_renamings() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT EXISTS (SELECT 1 FROM name_change)
@@ -48,6 +71,8 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_was_own_socket(name text, moment bigint) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT regexp_replace(flowctl_present_name(name, moment), '[.]', '/') = ANY (flowctl_sockets())
+        AND NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted
+            WHERE deleted.name = split_part($1, '.', 1) AND moment > deleted.since AND moment <= deleted.until)
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_present_name FROM PUBLIC;
@@ -55,14 +80,15 @@ REVOKE EXECUTE ON FUNCTION flowctl_present_name FROM PUBLIC;
 
 REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_present_name, flowctl_periods, flowctl_has_renamings,
-    flowctl_was_own_socket CASCADE;
+    flowctl_was_own_socket, flowctl_deleted_periods, flowctl_is_of_deleted CASCADE;
 """
 
 IS_OWN_RECORD = (
     "EXISTS (SELECT 1 FROM flowctl_periods() AS own"
     " WHERE own.name = network AND at > own.since AND at <= own.until)"
+    f" AND {NOT_OF_DELETED}"
 )
-"""The condition that a call or an event belongs to the networks of an account that is limited to some."""
+"""The condition that a call, an event or a tag belongs to the networks of an account that is limited to some."""
 IS_OWN_CALL = (
     "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || socket, at)"
     " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"

@@ -74,12 +74,20 @@ BEGIN
 END
 $$;
 
--- The logs of daemons name objects of all networks.
+-- The logs of daemons name objects of all networks, and those of workers may begin with another network of the name.
 CREATE OR REPLACE FUNCTION flowctl_limit_logs() RETURNS trigger
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
+DECLARE
+    wanted text := NEW.body::jsonb ->> 'network';
+    since timestamptz;
 BEGIN
     IF flowctl_networks() IS NOT NULL THEN
-        NEW.body := (NEW.body::jsonb || '{"only_workers": true}'::jsonb)::text;
+        SELECT GREATEST((NEW.body::jsonb ->> 'since')::timestamptz, to_timestamp(max(until) / 1e6)) INTO since
+        FROM (
+            SELECT until FROM deleted_network WHERE name = wanted
+            UNION ALL SELECT at FROM name_change AS taken WHERE taken.old = wanted || '.' AND taken.new = ''
+        ) AS ends;
+        NEW.body := (NEW.body::jsonb || jsonb_build_object('only_workers', TRUE, 'since', since))::text;
     END IF;
     RETURN NEW;
 END

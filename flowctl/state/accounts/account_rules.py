@@ -24,7 +24,7 @@ from flowctl.state.accounts.account_conditions import (
     refers,
 )
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
-from flowctl.state.accounts.account_names import IS_OWN_CALL, IS_OWN_RECORD
+from flowctl.state.accounts.account_names import IS_OWN_CALL, IS_OWN_RECORD, NOT_OF_DELETED
 
 _EVENTS = f"""CASE
     WHEN kind = '{BATCH}' THEN note LIKE '["","",%'
@@ -61,14 +61,18 @@ _IS_PAUSE = (
     " AND EXISTS (SELECT 1 FROM socket WHERE 'paused/' || socket.id = counter.name)"
 )
 """Whether a counter is the pause of a socket that the account sees."""
+_IS_SEND = (
+    "starts_with(name, 'sends/') AND (SELECT array_agg(id::text) FROM socket)"
+    " @> ARRAY[split_part(name, '/', 2), split_part(name, '/', 3)]"
+)
+"""Whether a counter says that one socket sends to another, and the account sees both."""
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
     "schema_version": Rule("", {}, reads=""),
     # Requests for logs increase the revision, too. Others are positions in the events, and totals of calls.
-    # Everybody reads the sends for the graph; their names are IDs of sockets.
     "counter": Rule(
-        f"{_COUNTS} OR starts_with(name, 'sends/') OR {_IS_PAUSE}",
+        f"{_COUNTS} OR {_IS_SEND} OR {_IS_PAUSE}",
         {
             "read": "UPDATE (value)",
             "operate": "INSERT, DELETE",
@@ -154,6 +158,13 @@ RULES: dict[str, Rule] = {
     "socket_identity": Rule(
         in_networks("network"), {"develop": "INSERT, UPDATE (network)"}, reads="develop"
     ),
+    # Whoever has an address can send.
+    "webhook_address": Rule(
+        refers("socket_id", "socket", "id"),
+        {"develop": "SELECT, INSERT, DELETE", "administer": "SELECT"},
+        reads="send",
+    ),
+    "deleted_network": Rule(in_networks("name"), {"develop everywhere": "INSERT"}),
     "reused_key": Rule(in_networks("network"), dict.fromkeys(("send", "operate", "agent"), _ALL)),
     "plug": Rule(
         in_networks("network"),
@@ -253,16 +264,18 @@ RULES: dict[str, Rule] = {
     "task_entry": Rule(
         in_networks("network"),
         dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
-        | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network), DELETE"},
+        | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network, at), DELETE"},
         payloads=("body",),
+        limits={"SELECT": if_limited(NOT_OF_DELETED)},
     ),
     # Without access to payloads, a conflict with an existing row would reveal a value from an input.
     "run_tag": Rule(
         in_networks("network"),
         dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
-        | {"send": "INSERT, DELETE", "agent": "INSERT", "develop": "UPDATE (network), DELETE"},
+        | {"send": "INSERT, DELETE", "agent": "INSERT", "develop": "UPDATE (network, at), DELETE"},
         payloads=("input_value",),
         limits={
+            "SELECT": if_limited(IS_OWN_RECORD),
             "INSERT": "input_value = '' OR (SELECT flowctl_may('agent')"
             " OR NOT flowctl_hides_payloads() AND flowctl_sockets() IS NULL)",
             "DELETE": "(SELECT flowctl_may('develop') OR flowctl_may('administer'))"
@@ -379,7 +392,9 @@ RULES: dict[str, Rule] = {
         payloads=("message",),
     ),
     "canvas": Rule(
-        if_limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
+        if_limited(
+            f"canvas::json ->> 'network' = ANY ({NETWORKS}) AND NOT flowctl_is_of_deleted(id)"
+        ),
         _CANVAS,
         checks=if_limited(
             f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
@@ -444,12 +459,15 @@ RULES: dict[str, Rule] = {
         {"administer": "DELETE", "scheduler": "INSERT, DELETE", "metrics": "SELECT"},
     ),
     "journal": Rule(
-        if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
+        if_limited(
+            f"network = ANY ({NETWORKS}) AND NOT is_of_deleted OR (network = '' AND who = session_user::text)"
+        ),
         {
             "send": "INSERT, UPDATE (result, shift, undone_by)",
             "approve": "INSERT",
             "operate": "INSERT, UPDATE (result, shift, undone_by)",
             "develop": "INSERT, UPDATE (network, version, result, shift, undone_by)",
+            "develop everywhere": "UPDATE (is_of_deleted)",
             "administer": "INSERT, UPDATE (result, shift, undone_by), DELETE",
             "scheduler": "INSERT, DELETE",
         },

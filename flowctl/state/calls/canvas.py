@@ -43,7 +43,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
-from flowctl.state.calls.call_rows import error_of, write_calls
+from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
@@ -54,9 +54,18 @@ from flowctl.state.db.rows import delete, select, update, write_events
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.text.approval_links import hide_links, hide_links_in_body
 
-_KEEP = "ON CONFLICT (id) DO NOTHING"
+KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
 _CACHED = 64
 """Canvas trees cached per process: they never change, and parsing one for each call is slow."""
+
+
+def are_sent_canvases(batch: Sequence[Finished]) -> bool:
+    """Return whether a batch only starts the canvases of a sender.
+
+    Their records are new, and are written with `KEEP_ROW`. A rule that can replace a record needs the privilege
+    to read its payloads, which a sender may lack.
+    """
+    return all(outcome.launch and not outcome.call.worker for outcome in batch)
 
 
 class Canvases:
@@ -75,7 +84,7 @@ class Canvases:
         """
         trees = {item.launch.canvas.id: item.launch.canvas for item in batch if item.launch}
         rows = [(id_, False, encode(trees[id_])) for id_ in sorted(trees)]
-        written = upsert(self._database, "canvas", ("id", "failed", "canvas"), rows, _KEEP)
+        written = upsert(self._database, "canvas", ("id", "failed", "canvas"), rows, KEEP_ROW)
         self._created = set(map(CallId, written))
         accepted, sent_at = [], {}
         for outcome in batch:
@@ -103,7 +112,7 @@ class Canvases:
             forget_canvases(self._database, sorted(ended))
         self._apply_steps(changes, new)
         self._complete_lists(changes, started)
-        self._write(changes)
+        self._write(changes, KEEP_ROW if are_sent_canvases(batch) else PROGRESS)
         steps: dict[CallId, list[Outgoing]] = defaultdict(list)
         for cause, outgoing in changes.outgoing:
             steps[cause].append(outgoing)
@@ -286,7 +295,7 @@ class Canvases:
                 rows.append((id_, canvas, path, value.index, value.body))
         names = ("id", "canvas", "path", "position", "body")
         new = Counter(
-            owners[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, _KEEP)
+            owners[id_] for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW)
         )
         return [
             (place, arrivals[place][-1].cause)
@@ -308,7 +317,7 @@ class Canvases:
         delete(self._database, CanvasSlotRow, *where)
         return [body for (body,) in rows]
 
-    def _write(self, changes: CanvasChanges) -> None:
+    def _write(self, changes: CanvasChanges, rule: str = PROGRESS) -> None:
         for canvas, path, cause, failure in changes.broken:
             recorded = without_large_input(failure)
             if self._break(canvas, path, cause, recorded, changes.now):
@@ -316,7 +325,7 @@ class Canvases:
                 changes.exit_broken(canvas, cause, failure, len(earlier))
                 changes.answers.append(complaint_of(canvas, recorded))
         put(self._database, changes.outgoing)
-        write_calls(self._database, changes.opened.values())
+        write_calls(self._database, changes.opened.values(), rule)
         for id_, starts in changes.roots.items():
             update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
         for status, ids in changes.closed.items():

@@ -1,7 +1,7 @@
 """Columns of which some accounts read only a part.
 
 Accounts with hidden payloads read failures and canvases without these. Accounts that cannot send read waiting
-messages without the links of approvals.
+messages and large values without the links of approvals.
 
 They have no privilege for such a column, but for a function that returns it without that part. A query that
 the server refuses for this reason is repeated with the function, so other accounts never pay for it.
@@ -21,7 +21,7 @@ CREATE OR REPLACE FUNCTION flowctl_visible_failure(call_id text) RETURNS text
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT CASE WHEN flowctl_hides_payloads()
         THEN regexp_replace(failure, ',"(input|details)":.*', '}') ELSE failure END
-    FROM call WHERE id = call_id COLLATE "C" AND failure IS NOT NULL
+    FROM call WHERE id = call_id COLLATE "C" AND failure IS NOT NULL AND NOT flowctl_is_of_deleted(id)
         AND COALESCE(rtrim(flowctl_present_name(network || '.', at), '.') = ANY (flowctl_networks()), TRUE)
 $$;
 
@@ -47,7 +47,7 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT CASE WHEN flowctl_hides_payloads()
         THEN regexp_replace(canvas, '"(args|named)":"([^"\\]|\\.)*"', '"\1":""', 'g')
         ELSE flowctl_visible_text(canvas) END
-    FROM canvas WHERE id = canvas_id COLLATE "C"
+    FROM canvas WHERE id = canvas_id COLLATE "C" AND NOT flowctl_is_of_deleted(id)
         AND (flowctl_networks() IS NULL OR canvas::json ->> 'network' = ANY (flowctl_networks()))
 $$;
 
@@ -78,6 +78,40 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT flowctl_visible_message('slot', socket, message) FROM slot WHERE seq = number
 $$;
 
+-- The mask is as long as the link, because readers check the size. A link may span two chunks.
+CREATE OR REPLACE FUNCTION flowctl_visible_chunk(wanted text, number bigint) RETURNS bytea
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    link_start text := '(?:(?<![0-9a-f])|(?<=%2f)|(?<=\\[0-7]{3}))fca_[0-9a-f]';
+    chunk bytea;
+    before bytea;
+    whole bytea;
+    visible text;
+BEGIN
+    IF flowctl_hides_payloads() THEN
+        RAISE insufficient_privilege USING MESSAGE = 'permission denied for table value_chunk';
+    ELSIF flowctl_networks() IS NOT NULL AND NOT EXISTS (
+        SELECT 1 FROM stored_value JOIN network ON position(network.id IN networks) > 0
+        WHERE stored_value.id = wanted COLLATE "C" AND network.name = ANY (flowctl_networks())
+    ) THEN
+        RETURN NULL;
+    END IF;
+    SELECT own.content, COALESCE(substring(earlier.content FROM length(earlier.content) - 70), ''),
+        COALESCE(substring(later.content FOR 70), '')
+    INTO chunk, before, whole FROM value_chunk AS own
+    LEFT JOIN value_chunk AS earlier ON earlier.value_id = own.value_id AND earlier.position = number - 1
+    LEFT JOIN value_chunk AS later ON later.value_id = own.value_id AND later.position = number + 1
+    WHERE own.value_id = wanted COLLATE "C" AND own.position = number;
+    whole := before || chunk || whole;
+    IF position('fca_' IN whole) = 0 THEN
+        RETURN chunk;
+    END IF;
+    visible := regexp_replace(encode(whole, 'escape'), link_start || '{64}', 'fca_' || repeat('*', 64), 'g');
+    visible := regexp_replace(visible, link_start || '{48}', 'fca_' || repeat('*', 48), 'g');
+    RETURN substring(decode(visible, 'escape') FROM length(before) + 1 FOR length(chunk));
+END
+$$;
+
 REVOKE EXECUTE ON FUNCTION @visible, flowctl_visible_message, flowctl_visible_text FROM PUBLIC;
 """
 
@@ -87,14 +121,15 @@ class VisiblePart(NamedTuple):
 
     column: str
     function: str
-    key: str
+    key: tuple[str, ...]
 
 
 PARTLY_VISIBLE = {
-    "call": VisiblePart("failure", "flowctl_visible_failure", "id"),
-    "canvas": VisiblePart("canvas", "flowctl_visible_canvas", "id"),
-    "held_call": VisiblePart("message", "flowctl_visible_held", "seq"),
-    "slot": VisiblePart("message", "flowctl_visible_slot", "seq"),
+    "call": VisiblePart("failure", "flowctl_visible_failure", ("id",)),
+    "canvas": VisiblePart("canvas", "flowctl_visible_canvas", ("id",)),
+    "held_call": VisiblePart("message", "flowctl_visible_held", ("seq",)),
+    "slot": VisiblePart("message", "flowctl_visible_slot", ("seq",)),
+    "value_chunk": VisiblePart("content", "flowctl_visible_chunk", ("value_id", "position")),
 }
 VISIBLE_FUNCTIONS = ", ".join(part.function for part in PARTLY_VISIBLE.values())
 MESSAGES = {
@@ -106,6 +141,7 @@ MESSAGES = {
     "canvas": "canvas",
     "canvas_slot": "body",
     "canvas_failure": "failure",
+    "value_chunk": "content",
 }
 """The column of each table that has the input of a future call, and therefore whole links of approvals."""
 
@@ -137,5 +173,6 @@ def with_visible_parts(sql: str, tables: Iterable[str]) -> str:
     for table in tables:
         column, function, key = PARTLY_VISIBLE[table]
         for alias in re.findall(rf'"{table}" AS ("\w+")', sql):
-            sql = sql.replace(f'{alias}."{column}"', f'{function}({alias}."{key}")')
+            arguments = ", ".join(f'{alias}."{name}"' for name in key)
+            sql = sql.replace(f'{alias}."{column}"', f"{function}({arguments})")
     return sql

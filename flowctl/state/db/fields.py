@@ -13,8 +13,9 @@ from peewee import BigIntegerField, BlobField, TextField
 
 from flowctl import decoding
 from flowctl.errors import Misconfigured
-from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind
 from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.webhooks import Scheme, Webhook
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _PROJECT = "~project (upgrade this agent) "
@@ -163,6 +164,34 @@ class ProcessorSpecColumn(JsonColumn):
         source = replace(spec.source, kind=SourceKind.PROJECT, snapshot=snapshot, path=path)
         # They drop the fields that they do not know.
         return replace(spec, source=replace(source, project=source.project or "/unknown"))
+
+
+class _ReplacedWebhook(msgspec.Struct):
+    replaced_webhook: Webhook | None = None
+
+
+class SocketSpecColumn(JsonColumn):
+    """A socket; if the address of its webhook was replaced, that webhook is stored under another key.
+
+    An HTTP API of 0.6.0 serves each webhook at the ID of its socket. In place of a replaced one it finds a webhook
+    that needs a secret which does not exist, so it refuses all deliveries and reports the name of that secret.
+    """
+
+    @staticmethod
+    def with_replaced_address(spec: SocketSpec) -> str:
+        """Return the stored form of a webhook whose address was replaced."""
+        closed = Webhook(signature=Scheme.GITHUB, secret="address-was-replaced-upgrade-this-server")
+        return encode(
+            msgspec.to_builtins(spec) | {"webhook": closed, "replaced_webhook": spec.webhook}
+        )
+
+    def python_value(self, value: Any) -> Any:
+        """Return the socket."""
+        spec = super().python_value(value)
+        if spec is None or '"replaced_webhook"' not in value:
+            return spec
+        webhook = decoding.decode(value, _ReplacedWebhook).replaced_webhook
+        return replace(spec, webhook=webhook or spec.webhook)
 
 
 class BytesColumn(BlobField):

@@ -21,10 +21,19 @@ Condition = Callable[[str, str], str]
 _OF_HOSTS = "network = '' AND kind IN ('agent', 'node', 'scheduler')"
 """Rows about hosts and schedulers, which serve all networks."""
 _NETWORK_NAMES = "SELECT seq, at, old, new FROM name_change WHERE old = replace(old, '.', '') || '.' ORDER BY seq"
+_NOT_OF_DELETED = (
+    "NOT EXISTS (SELECT 1 FROM deleted_network AS deleted"
+    " WHERE deleted.name = network AND at > deleted.since AND at <= deleted.until)"
+)
+"""The condition that a record is not that of a deleted network whose name is in use again."""
 
 
 def _equals(column: str) -> Condition:
     return lambda networks, _schema: f"{column} IN ({networks})"
+
+
+def _in_networks(condition: str) -> Condition:
+    return lambda networks, _schema: f"network IN ({networks}) AND {condition}"
 
 
 def _begins(column: str, separator: str) -> Condition:
@@ -39,7 +48,7 @@ def _begins(column: str, separator: str) -> Condition:
 
 
 def _call(recorded: str, schema: str) -> str:
-    """Select calls; SQLite has no statistics, and would prefer the index of networks to those of IDs and runs."""
+    """Select calls or tags; SQLite has no statistics, and would prefer the index of networks to those of IDs and runs."""
     return f"likelihood({recorded}, 0.1)" if schema else recorded
 
 
@@ -86,14 +95,15 @@ CONDITIONS: Mapping[str, Condition] = {
     "network": _equals("name"),
     **dict.fromkeys(
         (
-            "agent_spec", "deployment", "journal", "object_lock", "plug",
-            "processor", "project_blob", "rollout", "run_tag", "secret", "socket", "task", "task_entry",
-            "worker",
+            "agent_spec", "deployment", "object_lock", "plug",
+            "processor", "project_blob", "rollout", "secret", "socket", "task", "worker",
         ),
         _equals("network"),
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire", "held_call"), _begins("socket", ".")),
     **dict.fromkeys(("outbox", "timer", "queue_trait"), _begins("queue", ".")),
+    "journal": _in_networks("NOT is_of_deleted"),
+    "task_entry": _in_networks(_NOT_OF_DELETED),
     "call_owner": _owner,
     "alert": _with_hosts,
     "trash": _begins("origin", "."),
@@ -108,6 +118,7 @@ CONDITIONS: Mapping[str, Condition] = {
 RECORDS: Mapping[str, Condition] = {
     "call": _call,
     "event": _event,
+    "run_tag": _call,
     **dict.fromkeys(("result", "stream_value"), _of_call),
 }
 """Records keep the name that their network had. These get the result of `_recorded` for the list of networks."""
@@ -116,7 +127,7 @@ SHARED = frozenset(
         "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
         "name_change", "reused_key", "socket_identity", "secret_key", "value_chunk", "value_store", "worker_report",
-        "scheduler",
+        "scheduler", "deleted_network", "webhook_address",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""
@@ -135,7 +146,7 @@ def _recorded(spans: Sequence[Span]) -> str:
         bounds = [f"at {sign} {micros(at)}" for sign, at in ((">", since), ("<=", until)) if at]
         if bounds:
             tests.append(" AND ".join([f"network = {_quoted([name[:-1]])}", *bounds]))
-    return f"({' OR '.join(tests) or '1 = 0'})"
+    return f"(({' OR '.join(tests) or '1 = 0'}) AND {_NOT_OF_DELETED})"
 
 
 @lru_cache(4000)

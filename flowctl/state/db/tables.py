@@ -44,6 +44,7 @@ from flowctl.state.db.fields import (
     EnumColumn,
     JsonColumn,
     ProcessorSpecColumn,
+    SocketSpecColumn,
     TextColumn,
     TimeColumn,
 )
@@ -246,7 +247,7 @@ class SocketRow(Table):
     network = TextField()
     processor = TextField()
     task = TextField()
-    spec = JsonColumn(SocketSpec)
+    spec = SocketSpecColumn(SocketSpec)
     queue = TextField()
     timed_at = TimeColumn()
     key_scope = TextField(default="")
@@ -281,6 +282,23 @@ class SocketIdentityRow(Table):
     network = TextField()
     key_scope = TextField()
     at = TimeColumn()
+
+
+class WebhookAddressRow(Table):
+    """The secret end of the address of each socket that is or was a webhook."""
+
+    socket_id = TextField(primary_key=True)
+    address = TextField()
+    is_replaced = BooleanField()
+
+
+class DeletedNetworkRow(Table):
+    """The names and periods of the records of deleted networks whose name was used again."""
+
+    seq = BigIntegerField()
+    name = TextField()
+    since = TimeColumn()
+    until = TimeColumn()
 
 
 class HostRow(Table):

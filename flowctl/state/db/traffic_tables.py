@@ -358,6 +358,7 @@ class JournalRow(Table):
     undone_by = BigIntegerField()
     version = BigIntegerField()
     comment = TextColumn()
+    is_of_deleted = BooleanField(default=False)
 
     class Meta:
         primary_key = False

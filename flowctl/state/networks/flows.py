@@ -50,6 +50,7 @@ from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow, SocketRow
 from flowctl.state.networks import (
     apply_changes,
     changed_plugs,
+    deleted_networks,
     embedded_networks,
     flow_queries,
     locks,
@@ -58,6 +59,7 @@ from flowctl.state.networks import (
     network_links,
     removal,
     socket_pauses,
+    webhook_addresses,
 )
 
 
@@ -136,9 +138,41 @@ class Flows(Repository):
         return flow_queries.socket(self.database, name, network)
 
     @snapshot
-    def socket_with_id(self, socket_id: str) -> Socket | None:
-        """Return the socket with this ID, if there is one."""
+    def socket_with_address(self, address: str) -> Socket | None:
+        """Return the socket that has this end of a webhook's address, if there is one."""
+        socket_id = webhook_addresses.socket_id(self.database, address)
         return next(iter(flow_queries.sockets(self.database, SocketRow.id == socket_id)), None)
+
+    @snapshot
+    def webhook_addresses(self, network: str = "") -> dict[str, str]:
+        """Return the ends of the addresses of the webhooks of a network, or of all, by the IDs of their sockets."""
+        return webhook_addresses.by_socket(self.database, network)
+
+    @writing
+    def replace_address(self, network: str, name: str) -> str:
+        """Give a webhook a new address, and return its end.
+
+        Raises:
+            NotFound: there is no socket of that name.
+            Refused: the socket is not a webhook.
+        """
+        lock_desired_state(self.database)
+        socket = flow_queries.socket(self.database, name, network)
+        if socket.spec.webhook is None:
+            raise Refused(f"{name} is not a webhook", remedy="add `webhook` to the socket")
+        bump_revision(self.database, network)
+        record(self.database, "socket", name, "updated", "address", network)
+        return webhook_addresses.replace(self.database, socket.id, socket.spec)
+
+    @reading
+    def has_deleted_records(self, name: str) -> bool:
+        """Return whether a deleted network has left records under a name that no network has."""
+        return deleted_networks.has_records(self.database, name)
+
+    @reading
+    def name_taken_at(self, network: str) -> datetime | None:
+        """Return when a network got its name from a deleted or renamed one; None if it is the first with it."""
+        return deleted_networks.name_taken_at(self.database, network)
 
     @reading
     def plugs(self, network: str = "") -> list[Plug]:

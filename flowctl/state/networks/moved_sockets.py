@@ -7,6 +7,7 @@ from datetime import datetime
 from msgspec import structs
 
 from flowctl.errors import Refused
+from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.recipe.changes.diff import Change, Changes
@@ -15,7 +16,13 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, DroppedRow, FireRow, SlotRow, StreamValueRow
-from flowctl.state.networks import flow_queries, name_changes, socket_pauses
+from flowctl.state.networks import (
+    deleted_networks,
+    flow_queries,
+    name_changes,
+    socket_pauses,
+    webhook_addresses,
+)
 from flowctl.state.networks.apply_changes import carry_out
 from flowctl.text.formatting import plural
 
@@ -48,6 +55,9 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
     if added:
         _identify(database, network, added, as_of)
+    sockets = (change.after for change in changes.of("socket"))
+    if any(isinstance(spec, SocketSpec) and spec.webhook for spec in sockets):
+        webhook_addresses.assign(database, network)
 
 
 def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None:
@@ -57,10 +67,11 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
         _protect_joins(database, changes)
     if changes.of("network", "add") and not is_restored:
         name_changes.forget_former_values(database, f"{changes.network}.")
+        deleted_networks.close_records(database, changes.network)
 
 
 def _identify(database: Database, network: str, added: set[str], as_of: datetime | None) -> None:
-    """Record the IDs of new sockets, or return the former ones: tickets of gathers and webhooks contain them.
+    """Record the IDs of new sockets, or return the former ones: tickets and the addresses of webhooks need them.
 
     Only a socket that returns continues the due times of its schedule.
     """

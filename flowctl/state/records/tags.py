@@ -168,8 +168,10 @@ def forget_tags(database: Database, runs: Collection[str], *where: Any) -> None:
 
 def rename_network(database: Database, old: str, new: str) -> None:
     """Move the tags of runs that will be recorded under the new name; others stay with their calls."""
-    is_recent = RunTagRow.at > database.clock.now() - _RENAMED_WITHIN
-    update(database, RunTagRow, [is_recent, RunTagRow.network == old, _HAS_NO_CALL], network=new)
+    now = database.clock.now()
+    where = [RunTagRow.at > now - _RENAMED_WITHIN, RunTagRow.network == old, _HAS_NO_CALL]
+    # At an earlier time, the name may have meant another network.
+    update(database, RunTagRow, where, network=new, at=now)
 
 
 def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:

@@ -62,7 +62,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     TaskEntryRow,
 )
-from flowctl.state.networks import embedded_networks, flow_queries, name_changes
+from flowctl.state.networks import deleted_networks, embedded_networks, flow_queries, name_changes
 from flowctl.state.networks.apply_changes import new_version
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
@@ -192,6 +192,7 @@ class Renaming(Repository):
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
         flow_queries.refuse_in_rollout(self.database, old)
+        follows_deleted = deleted_networks.close_records(self.database, new)
         renamed_links.rename(self.database, f"{old}/", f"{new}/")
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
@@ -207,8 +208,7 @@ class Renaming(Repository):
             name_changes.rename_in(self.database, table.queue, f"{old}.", f"{new}.", is_own)
         name_changes.rename(self.database, f"{old}.", f"{new}.")
         name_changes.confirm_names(self.database, new)
-        delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
-        update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new)
+        self._move_entries(old, new, follows_deleted=follows_deleted)
         tags.rename_network(self.database, old, new)
         for secret in secrets:
             place = exactly(SecretRow, network=new, name=secret.name)
@@ -222,6 +222,12 @@ class Renaming(Repository):
         ProjectFiles(self.database).rename(old, new)
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)
+
+    def _move_entries(self, old: str, new: str, *, follows_deleted: bool) -> None:
+        delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
+        # With their own times, they would count as entries of that one.
+        at = self.database.clock.now() if follows_deleted else TaskEntryRow.at
+        update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new, at=at)
 
     @writing
     def return_values(self, sockets: Sequence[str]) -> int:
