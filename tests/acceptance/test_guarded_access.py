@@ -215,7 +215,7 @@ def test_an_account_with_hidden_payloads_operates(vault: Vault, tmp_path: Path) 
         assert "inputs were not compared" in str(hidden("errors", "explain"))
         for line in ("db json", "db dump", "report --payloads"):
             assert vault.marks["payload"] not in run_command(hidden.environment, line).text
-        canvas = "tasks.store | (tasks.store, tasks.store)"
+        canvas = "tasks.store | [tasks.store, tasks.store]"
         vault.stage.wait_for_end(hidden.ok("send", canvas, "{}").out.split())
         hidden.ok("queue", "purge", "idle.echo", "-y")
         hidden.ok("undo")

@@ -34,6 +34,7 @@ SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "scheduler
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
     "daemon_request.body": '{{"network": "{0}"}}',
+    "deleted_network.name": "{0}",
     "dropped.id": "{0}:call/x",
     "sample.kind": "queue",
     "processor.spec": '{{"description": "{0}"}}',
