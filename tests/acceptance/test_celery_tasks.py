@@ -26,6 +26,7 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL
+from flowctl.planning.stalls import long_calls
 from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish
@@ -385,6 +386,20 @@ def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
     assert "in wait_for" in call.failure.traceback
     assert call.attempt == 1
     until(lambda: lines(tmp_path / "errors") == ["()"], "the errback has run")
+
+
+@pytest.mark.parametrize("queue", ["celery", "threads"])
+def test_a_long_task_reports_its_time_limit(tasks: Any, tmp_path: Path, queue: str) -> None:
+    result = held(tasks, tmp_path / "held", queue=queue, time_limit=1800)
+
+    def limits() -> list[float]:
+        workers = CLUSTER.session.control.store.fleet.workers("renamed")
+        return [call.timeout for call in long_calls(workers)]
+
+    until(lambda: limits() == [1800], "the worker reports the limit")
+    release(tmp_path / "held")
+    ended(result.id)
+    until(lambda: not limits(), "the worker reports no long call")
 
 
 def test_revoke_drops_a_delayed_task(tasks: Any, tmp_path: Path) -> None:

@@ -26,7 +26,7 @@ def mapping(path: str) -> Composition[list[None]]: return price.map([path] * 5)
 def sending(path: str) -> None:
     for _ in range(5): price.send(path)
 
-@app.task(batch={"size": 4, "wait": "10ms"})
+@app.task(batch={"size": 4, "wait": "10ms"}, context=True)
 def batched(calls: list[Context], paths: list[str]) -> None:
     for path, call in list(zip(paths, calls)) * 5: price.options(parent=call).send(path)
 

@@ -77,6 +77,7 @@ class Triage:
         self.lanes_due = inf
         """When `lanes` changes for the last of them."""
         self._waiting: set[str] = set()
+        self._has_several_sockets = False
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment.
@@ -84,6 +85,7 @@ class Triage:
         A paused socket gets no routes, unless its calls are held: RabbitMQ would shuffle the returned ones.
         """
         self.separate = _sockets_with_lanes(assignment)
+        self._has_several_sockets = len(assignment.sockets) > 1
         sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions or not s.paused}
         routes = {s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()}
         for plug in assignment.inbound:
@@ -100,12 +102,11 @@ class Triage:
 
     def lanes(self) -> dict[str, str]:
         """Return the subscription of the `Consumer` for each queue."""
-        has_others = len({route.socket.name for route in self.routes.values()}) > 1
         now = self._clock.monotonic()
         lanes = {}
         for queue, route in sorted(self.routes.items(), key=lambda item: item[1].rank):
             lane, socket = lane_of(route), route.socket.name
-            if socket in self.blocked and lane != socket and has_others:
+            if socket in self.blocked and lane != socket and self._has_several_sockets:
                 if now < self.blocked[socket]:
                     continue
                 lane = f"{lane}:{socket}"

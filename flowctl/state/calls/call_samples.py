@@ -77,7 +77,8 @@ class CallSamples(Repository):
         longest, largest = self.database.rows(own)[0]
         if longest is None:
             return None
-        return float(longest) / _MICROS * max(1.0, size / max(1, round(largest / _MICROS)))
+        largest_size = max(1, round(float(largest) / _MICROS))
+        return float(longest) / _MICROS * max(1.0, size / largest_size)
 
     def draw(self, which: CallFilter, size: int, exception: str = "") -> CallSample:
         """Return up to `size` of the calls that match a filter and raised an exception, in random order.

@@ -127,3 +127,18 @@ def test_delayed_acknowledgements_are_sent_before_closing() -> None:
     consumer.ack_later([(1, 1)])
     consumer.close()
     assert subscription.acked_before_close == [(1, 1)]
+
+
+@pytest.mark.quick
+def test_deliveries_do_not_count_for_a_lane_that_their_queue_has_left() -> None:
+    broker: Any = Broker()
+    consumer = Consumer(broker, "w1", StillClock(), lambda _: None, lambda *_: None)
+    waiting = [("sender", (1, 7)), ("sender", (1, 8))]
+    consumer.consume({"sender": CALLS, "other": CALLS})
+    consumer.window({CALLS: 2}, waiting)
+    assert [own.prefetch for own in broker.made] == [2]
+    consumer.consume({"sender": f"{CALLS}:p.sender", "other": CALLS})
+    consumer.window({CALLS: 2}, waiting)
+    assert [own.prefetch for own in broker.made] == [4, 2]
+    consumer.window({CALLS: 0}, waiting)
+    assert [own.prefetch for own in broker.made] == [0, 0]
