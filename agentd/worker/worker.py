@@ -338,6 +338,8 @@ class Worker:
             self._consumer.nack(found.unbound)
         if found.duplicates:
             self._consumer.ack(found.duplicates)
+        if found.reused_keys:
+            self._committer.report_reused_keys(found.reused_keys)
         if found.unreadable:
             self._in_flight |= {key_of(call.message): call for call, _ in found.unreadable}
             self._commit_unrun((), found.unreadable)
@@ -465,7 +467,8 @@ class Worker:
         stream.resume(portions, self._clock.monotonic())
 
     def _on_requested(self, request: CallRequest) -> None:
-        self._committer.request(request._replace(answer=self._inbox.callback_for(request.answer)))
+        request = request._replace(answer=self._inbox.callback_for(request.answer))
+        self._values.pass_on_request(request, self._committer.request)
 
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
         self._admission.put_back(items)

@@ -27,6 +27,7 @@ from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
+from agentd.worker.commit.repeated_keys import check_held_keys, check_keys, report_other_arguments
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
@@ -96,6 +97,7 @@ class Committer:
             self._record_running,
             self._claim,
             self._add_events,
+            self._report_reused_keys,
             self._end_late,
         )
         self._queue = WorkQueue(control.clock, handlers)
@@ -161,6 +163,10 @@ class Committer:
     def look(self, items: Sequence[ActiveCall]) -> None:
         """Check whether these calls have ended, or run in another worker."""
         self._queue.add(self._look_up, items)
+
+    def report_reused_keys(self, calls: Sequence[ActiveCall]) -> None:
+        """Report that these calls have got a message with their key and other arguments."""
+        self._queue.add(self._report_reused_keys, calls)
 
     def lease(self, items: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
@@ -345,7 +351,7 @@ class Committer:
         def publish(outgoing: list[Outgoing]) -> None:
             self._outputs.publish([OutputBatch([], self._without_timers(outgoing))])
 
-        serve(Serving(self._control, publish), requests)
+        serve(Serving(self._control, publish, self._callbacks.assignment()), requests)
 
     def _publish_each(
         self, items: Sequence[ActiveCall], outgoing: Mapping[CallId, list[Outgoing]]
@@ -363,6 +369,7 @@ class Committer:
 
     def _look_up(self, items: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(items)
+        check_keys(self._control, verdict.run, verdict.ended)
         self._held.end(verdict.ended)
         self._run_unless_fatal(verdict.run)
         self._reply(replies_from_record(verdict.ended))
@@ -371,6 +378,9 @@ class Committer:
         if later := verdict.elsewhere:
             copies = self._duplicates.delayed_copies(later)
             self._retry(partial(self._postpone, OutputBatch(later, []), copies))
+
+    def _report_reused_keys(self, calls: list[ActiveCall]) -> None:
+        report_other_arguments(self._control, calls)
 
     def _postpone(self, batch: OutputBatch, copies: Sequence[Outgoing]) -> None:
         """Replace deliveries by timers."""
@@ -401,6 +411,7 @@ class Committer:
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         record_keyed_tags(self._control, (item for item, _ in holds))
+        check_held_keys(self._control, (item for item, _ in holds))
         if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
             self._reply(replies_from_record(self._held.hold(limited)))
         approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]

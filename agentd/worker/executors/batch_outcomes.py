@@ -37,6 +37,8 @@ def divide(
     if len(ends) != len(batch.members):
         left = unfinished(batch)
         if len(batch.members) > 1:
+            for member in left:
+                member.drop_sends("its batch failed, and ran again in halves")
             middle = (len(left) + 1) // 2
             return [], [half for half in (left[:middle], left[middle:]) if half]
         ends = [structs.replace(outcome, failure=outcome.failure or _UNREADABLE)]

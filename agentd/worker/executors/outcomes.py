@@ -11,6 +11,7 @@ import msgspec
 from agentd.execution.frames import Frame, Kind
 from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.collected_sends import reported
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.sent_calls import Send, Sends
@@ -48,10 +49,8 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
             item.outputs = item.outputs or []
             item.outputs.append(output)
             item.yielded += len(frame.body) + _OUTPUT
-    elif frame.kind is Kind.EMIT:
-        index = frame.head.get("member", -1)
-        item = item.members[int(index)] if index in range(len(item.members)) else item
-        item.emitted.take(_emission(item, frame, clock))
+    elif frame.kind in (Kind.EMIT, Kind.COLLECTED):
+        _take_report(item, frame, clock)
     elif frame.kind is Kind.BLOCKED:
         item.line = item.mask.hide(_clean(frame.head.get("place")))[:_LINE]
         limit = frame.head.get("limit")
@@ -61,6 +60,16 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
     elif frame.kind is Kind.FAILED:
         return _from_failure_frame(item, frame.head, clock)
     return None
+
+
+def _take_report(item: ActiveCall, frame: Frame, clock: Clock) -> None:
+    """Note an event or a number of sends in a call, or in the member of a batch that the frame names."""
+    index = frame.head.get("member", -1)
+    call = item.members[int(index)] if index in range(len(item.members)) else item
+    if frame.kind is Kind.EMIT:
+        call.emitted.take(_emission(call, frame, clock))
+    elif frame.head.get("id") == item.message.id:  # a thread may report after the end of its call
+        call.collected = reported(frame)
 
 
 def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:

@@ -19,6 +19,7 @@ from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
+from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.tickets import is_gathered_value
 from flowctl.model.calls.values import Value
@@ -53,8 +54,17 @@ class TriagedBatch(Struct):
     """Deliveries that are no message: to be refused."""
     duplicates: list[tuple[int, int]] = []
     """Deliveries of calls that this worker already holds, and replies: to be acknowledged."""
+    reused_keys: list[ActiveCall] = []
+    """Calls of which a duplicate has other arguments: to be reported."""
     unbound: list[tuple[int, int]] = []
     """Deliveries of queues that this worker no longer serves: to be returned."""
+
+    def add_repeat(self, held: ActiveCall, delivery: Delivery) -> None:
+        """Add another delivery of a call that the worker holds."""
+        if has_other_arguments(held.message, delivery.message):
+            self.reused_keys.append(held)
+        if held.merge(delivery):
+            self.duplicates.append(delivery.tag)
 
 
 class Triage:
@@ -147,8 +157,7 @@ class Triage:
                 continue
             key = key_of(delivery.message)
             if (held := flight.get(key) or placed.get(key)) is not None:
-                if held.merge(delivery):
-                    found.duplicates.append(delivery.tag)
+                found.add_repeat(held, delivery)
             elif route is None:
                 found.unbound.append(delivery.tag)
             else:
