@@ -22,5 +22,5 @@ def raise_outage(error: Unavailable, kind: type[Outage] = Outage) -> NoReturn:
     if isinstance(error, Denied | Misconfigured | Outage):
         raise error
     outage = kind(error.message)
-    vars(outage).update(vars(error))  # the remedy, and what became of a send
+    outage.__dict__.update(error.__dict__)  # the remedy, and what became of a send
     raise outage from error

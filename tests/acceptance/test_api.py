@@ -168,6 +168,8 @@ def test_requests_with_one_key_run_once(api: Api, web: str, shop: Stage) -> None
     with ThreadPoolExecutor(5) as threads:
         assert set(threads.map(order, range(10))) == {4711}
     assert Counter(shop.executions())["4711"] == 1
+    other = api("POST", at("step"), web, json=4712, headers={"Idempotency-Key": "order-1"})
+    assert (other.json(), "other arguments" in other.headers["Flowctl-Warning"]) == (4711, True)
 
 
 @pytest.mark.quick

@@ -108,7 +108,8 @@ def tasks(project: Path) -> Any:
 def test_sends_run_at_once_with_mocks_hooks_and_delays(tasks: Any) -> None:
     with LocalFlow() as flow, mock.patch.object(tasks, "charge") as charge:
         handle = tasks.pay.options(key="a").send(Decimal("1.10"))
-        tasks.pay.options(key="a").send(Decimal(5))
+        with pytest.warns(UserWarning, match="other arguments"):
+            tasks.pay.options(key="a").send(Decimal(5))
         charge.assert_called_once_with(Decimal("1.10"))
         assert (handle.status, handle.progress) == ("finished", "charging")
         assert tasks.pay.handle(handle.id).result() == Decimal("2.20")

@@ -112,6 +112,30 @@ def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster
         until(lambda: runs(net)["6"] == 3, "the dead letter runs again")
 
 
+@pytest.mark.quick("embedded")
+def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:
+    with stage(cluster, "reused") as net, cluster.control() as control:
+        net.apply({"a": net.code_processor(CODE, "gated", concurrency=1)})
+        (first,) = net.send("a.gated", ["x"], "--key", "one")
+        net.await_executions(1)
+
+        def repeat(value: str) -> str:
+            return cluster.invoke("send", "reused/a.gated", f'"{value}"', "--key", "one").stderr
+
+        def count_events() -> int:
+            return sum(event["action"] == "key reused" for event in control.store.dump()["event"])
+
+        assert f"warning: the key of call {first} was used again" in repeat("while it runs")
+        until(lambda: count_events() == 1, "the worker reports the message that it holds")
+        net.open_gate()
+        net.values([first])
+        assert "warning" not in repeat("x")
+        assert "other arguments" in repeat("after its end")
+        until(lambda: count_events() == 2, "the worker reports the message of an ended call")
+        wait_until_drained(net, "a.gated")
+        assert (count_events(), runs(net)) == (2, Counter({"x": 1}))
+
+
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:
     """Repeats reach both workers, and hold up nothing else."""
     with stage(cluster, "meanwhile") as net:

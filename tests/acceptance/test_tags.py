@@ -127,6 +127,7 @@ def test_tags_and_keys_over_http(cluster: Cluster) -> None:
         api.stop()
 
 
+@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
 def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow) -> None:
     cluster.flowctl("pause", "p", "--wait")
     for order in (81, 82):
@@ -140,6 +141,7 @@ def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow)
     assert [tag.value for tag in run.tags] == ["81", "P81"]
 
 
+@pytest.mark.filterwarnings("ignore:the key of call .* other arguments")
 def test_a_repeated_key_gives_no_tags_to_a_held_call(flow: Flow, tmp_path: Path) -> None:
     (busy := tmp_path / "busy").touch()
     flow.p.turn.send(str(busy))

@@ -87,6 +87,7 @@ def record(control: Control, call_id: CallId, status: CallStatus) -> None:
 
 
 @pytest.mark.quick
+@pytest.mark.filterwarnings("ignore:the keys? of .* other arguments")
 def test_a_repeated_key_does_not_overtake_its_delayed_call(
     control: Control, socket: Socket
 ) -> None:

@@ -108,6 +108,9 @@ def _statements(_dialect: str) -> dict[tuple[Any, ...], str]:
 class Database(ProcessBound):
     """Runs units of work."""
 
+    _outage: Outage | None
+    """The last one that a send has met."""
+
     def __init__(self, driver: Driver, clock: Clock, required_schema: Callable[[], int]) -> None:
         super().__init__()
         self.driver = driver
@@ -277,9 +280,8 @@ class Database(ProcessBound):
     def _begin(self) -> None:
         self._paused: list[_DatabaseSession] = []
         """Threads that wait for the end of a fork."""
-        self._outage: Outage | None = None
-        """The last one that a send has met."""
-        self._guard = threading.Lock()
+        self._outage = None
+        self._guard: threading.Lock = threading.Lock()
         self._local = threading.local()
         self._sessions: weakref.WeakSet[_DatabaseSession] = weakref.WeakSet()
         self._shared = _DatabaseSession(self.driver)
