@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+import timeit
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -69,10 +70,9 @@ def through(url: str, *proxies: Proxy) -> str:
     return url.replace(f"127.0.0.1:{urlsplit(url).port}", hosts)
 
 
-def seconds_of(act: Callable[[], object]) -> float:
-    began = time.monotonic()
-    act()
-    return time.monotonic() - began
+def least_seconds(act: Callable[[], object]) -> float:
+    """Return the time of the faster of two runs; the first one may import modules."""
+    return min(timeit.repeat(act, number=1, repeat=2))
 
 
 def error_of(act: Callable[[], object]) -> FlowError:
@@ -142,7 +142,7 @@ def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
         lambda: tasks.other.options(tags={"order": 1}, priority="high", expires="1h").send(1),
         lambda: asyncio.run(tasks.other.asend(1)),
     ):
-        assert seconds_of(lambda send=send: handles.append(send())) < AT_ONCE
+        assert least_seconds(lambda send=send: handles.append(send())) < AT_ONCE
     assert shop.queued("other") == {handle.id for handle in handles}
 
     for subject, send in {
@@ -157,7 +157,7 @@ def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
         assert str(error).startswith(f"{subject} needs the database: ")
         assert str(error).endswith("; nothing was sent")
         assert (error.may_be_accepted, error.outcomes) == (False, ("unsent",))
-    assert seconds_of(lambda: error_of(lambda: tasks.other.send(1, delay="1h"))) < AT_ONCE
+    assert least_seconds(lambda: error_of(lambda: tasks.other.send(1, delay="1h"))) < AT_ONCE
 
     shop.database.restore()
     until(lambda: works(lambda: tasks.other.send(1, delay="1h")), "delays work again")

@@ -147,7 +147,7 @@ def _call_socket(
     is_async: bool,
     is_timed: bool,
 ) -> None:
-    with session.control(timeout=limit, allow_older=True) as control:
+    with session.control_for_send(limit) as control:
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(control, options, range(len(payloads)))
@@ -188,7 +188,7 @@ def _call_canvas(
 ) -> None:
     network = session.settings.network
     _refuse_arguments(payloads)
-    with session.control(timeout=limit, allow_older=True) as control:
+    with session.control_for_send(limit) as control:
         if is_async:
             _show_roots(session, canvases.send(control, canvas, payloads, options, network=network))
             return
@@ -212,7 +212,7 @@ def _show_roots(session: Session, ids: Sequence[CallId]) -> None:
 def _call_each(
     session: Session, name: str, data: str | None, options: SendOptions, *, form: Form, limit: float
 ) -> None:
-    with session.control(allow_older=True) as control:
+    with session.control_for_send() as control:
         target = piping.target_of(control, name)
         with piping.Results(session.flags) as results:
             failed = piping.call_each(
@@ -332,7 +332,7 @@ def send(
         raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
     if broadcast and key:
         raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
-    with session.control(allow_older=True) as control, item_writer("sent", session.flags) as show:
+    with session.control_for_send() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
         options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)

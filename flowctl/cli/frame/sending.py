@@ -52,7 +52,7 @@ class Sender:
                 # Earlier batches make it a partial success, which has its own exit code.
                 error.accepted = error.accepted or self._last_ids
                 earlier = plural(self.sent, "line")
-                error.reword(f"after {earlier} sent: {error.message}")
+                error.reword(f"{earlier} sent before; the next ones: {error.message}")
             raise
         self.sent += len(payloads)
 

@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -18,6 +18,7 @@ from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, Refused
+from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control, open_control
 from flowctl.services.records import send_warnings
 from flowctl.text import texts
@@ -72,6 +73,14 @@ class Session:
             database.make_ready(control, allow_newer=allow_newer, allow_older=allow_older)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             yield control.for_user("cli", typed.decode(errors="replace"))
+
+    @contextmanager
+    def control_for_send(self, timeout: float = 0.0) -> Iterator[Control]:
+        """Do the same as `control` for a command that sends; an error of opening it says that nothing was sent."""
+        with ExitStack() as stack:
+            with sending():
+                control = stack.enter_context(self.control(timeout=timeout, allow_older=True))
+            yield control
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask for confirmation unless `yes` is set.

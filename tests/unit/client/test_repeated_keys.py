@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
-from flowctl import Flow, pipeline
+from flowctl import Flow, LocalFlow, pipeline
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.services.records import send_warnings
 from tests.stores import finished_commit
@@ -18,6 +20,19 @@ processors:
   tasks:
     source: {code: "def charge(amount, tip=0): pass"}
     sockets: {charge: charge}
+"""
+APP = """
+from flowctl import App
+
+app = App("reusing")
+
+@app.task
+def charge(amount: int) -> int:
+    return amount
+
+@app.task
+def order(amount: int) -> None:
+    charge.options(key="order-17").send(amount)
 """
 
 
@@ -81,3 +96,16 @@ def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
     traffic.recorder.commit([finished_commit(charge.send(18).id)])
     assert traffic.calls.delete(CallFilter()) == 1
     charge.send(19)
+
+
+def test_the_sends_of_tasks_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "reusing_app.py").write_text(APP)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.delitem(sys.modules, "reusing_app", raising=False)
+    tasks = import_module("reusing_app")
+    with LocalFlow() as local:
+        outputs = [tasks.order.send(amount).call.output for amount in (18, 18, 19)]
+        assert ["other arguments" in output for output in outputs] == [False, False, True]
+        assert local.results(tasks.charge) == [18]
+        with pytest.warns(UserWarning, match="other arguments"):
+            tasks.charge.options(key="order-17").send(20)
