@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.networks.flow import DeploymentSpec
+from flowctl.model.networks.flow import DeploymentSpec, NetworkSpec, SocketSpec
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.render.basics.table import builtin
 from flowctl.services import change_log, operations
@@ -31,6 +33,7 @@ CASES = {
     "copy processor": ("shop/store", "store2", "undo"),
     "pause socket": ("shop/parse.rows", "", "resume"),
     "resume socket": ("shop/parse.rows", "", "pause"),
+    "update socket --new-address": ("hooks/inbox.take", "", ""),
     "pause network": ("shop", "", "resume"),
     "resume network": ("shop", "", "pause"),
     "start network": ("shop", "", "stop"),
@@ -68,6 +71,9 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
     with screen.home(folder) as home:
         control = home.control
         sample_cluster.fill(control)
+        hook = SocketSpec(name="take", task="take", webhook=Webhook())
+        inbox = structs.replace(stores.processor("inbox"), sockets=(hook,))
+        stores.apply(control.store, NetworkSpec(name="hooks", processors=(inbox,)))
         stores.beat(control.store, "h4", status=AgentStatus.LOST)
         control.store.schedulers.stop("s2")
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
