@@ -28,6 +28,7 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.rollouts import RolloutState
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import AgentStatus, CallStatus, Desired
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
@@ -109,6 +110,9 @@ def _more(control: Control) -> None:
     cancellations.cancel_run(control, "d" * 32)
     shop = control.store.flows.spec("shop")
     review = stores.processor("review", "order")
+    review = structs.replace(
+        review, sockets=(structs.replace(review.sockets[0], webhook=Webhook()),)
+    )
     stores.apply(control.store, structs.replace(shop, processors=(*shop.processors, review)))
     control.store.traffic.approvals.arrive([approvals.request("1" * 32)])
     _rollouts(control.for_user("cli", "flowctl apply"))

@@ -65,8 +65,13 @@ class GraphSnapshot:
         numbers = self.reading.overlay.sockets.get(name)
         owner = self.processor(name.partition(".")[0])
         scale = {"cpus": owner.document["cpus"]} if owner else {}
-        is_paused = any(own.paused for own in self.topology.sockets if own.name == name)
-        document = {"paused": is_paused, **_failures(numbers), **scale}
+        named = [own for own in self.topology.sockets if own.name == name]
+        document = {
+            "paused": any(own.paused for own in named),
+            "is_webhook": any(own.spec.webhook for own in named),
+            **_failures(numbers),
+            **scale,
+        }
         return Target("socket", name, self.topology.network.name, document)
 
 
