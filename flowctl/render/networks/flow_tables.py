@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
@@ -341,7 +340,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
         added.append(
             ("warning", f"accounts without the right send could read this address: {remedy}")
         )
-    return dataclasses.replace(
+    return replace(
         sheet,
         properties=(*sheet.properties, *added),
         document=sheet.document | ({"webhook": path} if path else {}),
