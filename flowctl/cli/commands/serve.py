@@ -100,6 +100,7 @@ def serve(
     with session.control() as control:  # creates or checks the database
         accounts.check_logins_possible(control)
     log.set_up(session.settings.log_level, session.settings.log_format)
+    log.follow_file(session.settings.paths.logs)
     limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
     options = ServerOptions(host, port, certificate, key, limits, origins)
     run(
