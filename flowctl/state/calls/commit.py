@@ -32,7 +32,7 @@ from flowctl.state.calls.call_rows import (
     times_of,
     write_calls,
 )
-from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.canvas import KEEP_ROW, Canvases, are_sent_canvases
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.places import commit_places
 from flowctl.state.calls.sent_calls import add_outputs, count_sent_earlier, record_sent_calls
@@ -192,8 +192,9 @@ def _write_outcomes(
         id_: call_row(database, outcome.call, outcome.given.text, outcome.given.type)
         for id_, outcome in tracked.items()
     }
+    rule = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
-    written = upsert(database, "call", WITH_INPUT, [rows[id_] for id_ in sorted(rows)], OUTCOME)
+    written = upsert(database, "call", WITH_INPUT, [rows[id_] for id_ in sorted(rows)], rule)
     new = winners = list(tracked.values())
     if len(written) < len(tracked):
         won = written | _recorded_earlier(database, tracked, tracked.keys() - written)
