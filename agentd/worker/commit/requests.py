@@ -77,7 +77,7 @@ class Serving(NamedTuple):
     control: Control
     publish: Callable[[list[Outgoing]], None]
     """Publish messages that are in the outbox."""
-    assignment: Assignment | None = None
+    assignment: Assignment
 
 
 def serve(serving: Serving, requests: list[CallRequest]) -> None:
@@ -192,15 +192,11 @@ def _check(_serving: Serving, request: CallRequest) -> str:
 
 def _send(serving: Serving, request: CallRequest) -> None:
     sends = decoding.convert(request.head, Sends)
-    serving.publish(
-        commit_sends(serving.control, serving.assignment or request.call.route, request.call, sends)
-    )
+    serving.publish(commit_sends(serving.control, serving.assignment, request.call, sends))
 
 
 def _send_at_once(serving: Serving, request: CallRequest) -> None:
-    for outgoing in commit_each(
-        serving.control, serving.assignment or request.call.route, request.running, request.head
-    ):
+    for outgoing in commit_each(serving.control, serving.assignment, request.running, request.head):
         serving.publish(outgoing)
 
 
