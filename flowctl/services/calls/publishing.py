@@ -250,7 +250,7 @@ class _Progress:
         again = {id_ for id_, why in self.reasons.items() if why in temporary}
         self.reasons = {id_: why for id_, why in self.reasons.items() if id_ not in again}
         if not self.reasons:
-            again = {sent.message.id for sent in outgoing} - self.accepted
+            again |= {sent.message.id for sent in outgoing} - self.accepted
         self.publish([sent for sent in outgoing if sent.message.id in again])
 
     def _await_batch(self, batch: Sequence[Outgoing], confirm: Future[None]) -> FlowError | None:
