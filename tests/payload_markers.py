@@ -28,6 +28,7 @@ from flowctl.cli.app import app
 from flowctl.cli.frame.lazy import LazyGroup, load
 from flowctl.client.session import ClientSession
 from flowctl.render.basics.kinds import plural_of
+from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
 from tests import warm_cli
 from tests.api import Api
@@ -124,7 +125,8 @@ def log_files(folder: Path) -> Places:
 
 def route_paths(api: Api, names: Names) -> list[str]:
     """Return the addresses of all routes that read, with the objects that each can name."""
-    routes: list[Any] = application(ClientSession(api.cluster.settings), Limits())[0].routes
+    served, _ = application(ClientSession(api.cluster.settings), Limits(), KnownAccess())
+    routes: list[Any] = served.routes
     paths = []
     for route in routes:
         if "GET" not in route.methods:
