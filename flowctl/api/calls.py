@@ -211,7 +211,7 @@ class CallHandlers:
                     missing.refuse_unknown(control)
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
-            _check_call(control, token, Right.READ, call)
+            _check_record(control, token, call)
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
@@ -245,7 +245,7 @@ class CallHandlers:
                 if not token.sockets:
                     check(token, Right.READ, next(iter(token.networks), ""))
             else:
-                _check_call(control, token, Right.READ, call)
+                _check_record(control, token, call)
             return control.limit_to(token)
 
         control = await asyncio.to_thread(authorize)
@@ -312,6 +312,13 @@ def _check_call(control: Control, token: Token, right: Right, call: Call) -> Non
     if token.networks:
         place = renamed_queues.present_sockets(control, [call])[call.id]
     check_socket(token, right, *place)
+
+
+def _check_record(control: Control, token: Token, call: Call) -> None:
+    """Refuse a recorded call that a token may not read, also one of a deleted network with the same name."""
+    _check_call(control, token, Right.READ, call)
+    if token.networks:
+        calls.find(control.limit_to(token), call.id)
 
 
 def _options(request: Request, token: Token) -> SendOptions:
