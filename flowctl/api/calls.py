@@ -40,9 +40,9 @@ from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
-from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, sockets
+from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content

@@ -23,7 +23,7 @@ from flowctl.config.settings import Settings
 from flowctl.errors import FlowError, Misconfigured
 from flowctl.process import systemd
 from flowctl.services.calls.known_access import RENEWAL, KnownAccess
-from flowctl.services.cluster.outages import sending
+from flowctl.services.outages import sending
 from flowctl.system.polling import poll
 
 _THREADS = 32

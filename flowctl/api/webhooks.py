@@ -21,7 +21,7 @@ from flowctl.model.networks.flow import Socket
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies, webhooks
 from flowctl.services.calls.known_access import KnownAccess
-from flowctl.services.cluster.outages import sending
+from flowctl.services.outages import sending
 from flowctl.services.records import keys, send_warnings
 
 _log = logging.getLogger(__name__)

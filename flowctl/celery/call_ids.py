@@ -21,8 +21,8 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import call_id_of, own_call_id
-from flowctl.services.cluster.outages import needing_database
 from flowctl.services.control import Control
+from flowctl.services.outages import needing_database
 
 _MOST_UNSENT = 50_000
 """Those of groups, and of the later steps of chains, are never sent from here."""

@@ -28,7 +28,7 @@ from flowctl.portable.celery.publishing import TaskMessage
 from flowctl.portable.celery.states import RecordBackend
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
-from flowctl.services.cluster.outages import sending
+from flowctl.services.outages import sending
 
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 _SENDING_MODULES = ("celery.app.base", "celery.app.control")

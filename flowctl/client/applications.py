@@ -21,9 +21,9 @@ from flowctl.portable.celery.names import (
     receiver_of,
     socket_of,
 )
-from flowctl.services.cluster.outages import LastKnown, needing_database
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
+from flowctl.services.outages import LastKnown, needing_database
 
 _REPORT_TIMEOUT, _REPORT_PAUSE = 30.0, 0.25
 App = TypeVar("App")

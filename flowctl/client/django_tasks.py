@@ -12,7 +12,7 @@ from flowctl.model.calls.messages import SendOptions
 from flowctl.portable.django.messages import Enqueued, TaskState
 from flowctl.services.calls import calls, django_results
 from flowctl.services.calls.publishing import publish
-from flowctl.services.cluster.outages import sending
+from flowctl.services.outages import sending
 
 _ENTRY_TIMEOUT = 2.0
 

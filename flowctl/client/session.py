@@ -13,10 +13,10 @@ from flowctl.forking import Lock, ProcessBound
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester
-from flowctl.services.cluster.outages import LastKnown, needing_database
 from flowctl.services.control import Control, current_revision, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import sockets
+from flowctl.services.outages import LastKnown, needing_database
 
 FRESH = 1.0
 """Seconds for which a socket is cached."""

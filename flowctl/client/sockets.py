@@ -24,8 +24,8 @@ from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import backfills, calls, streams
 from flowctl.services.calls.replies import to_pending_call
-from flowctl.services.cluster.outages import sending
 from flowctl.services.networks import sockets
+from flowctl.services.outages import sending
 
 
 class _Prepared(NamedTuple):

@@ -24,7 +24,7 @@ from flowctl.portable.tasks.compositions import Composition
 from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
-from flowctl.services.cluster.outages import needing_database, sending
+from flowctl.services.outages import needing_database, sending
 
 
 class ClusterDispatcher(Dispatcher):

@@ -15,8 +15,8 @@ from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.render.basics.table import Document
 from flowctl.services.calls import balancing, canvases
-from flowctl.services.cluster.outages import LastKnown, sending
 from flowctl.services.control import Control
+from flowctl.services.outages import LastKnown, sending
 from flowctl.text.formatting import plural
 
 BATCH = 5000

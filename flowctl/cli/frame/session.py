@@ -18,8 +18,8 @@ from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import within
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, Refused
-from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control, open_control
+from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
 from flowctl.text import texts
 

@@ -38,8 +38,8 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
-from flowctl.services.cluster.outages import sending
 from flowctl.services.control import Control
+from flowctl.services.outages import sending
 from flowctl.services.queues import stored_calls
 from flowctl.services.records import keys
 

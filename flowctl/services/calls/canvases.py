@@ -56,9 +56,9 @@ from flowctl.recipe.syntax import expression
 from flowctl.services import object_names
 from flowctl.services.calls import publishing
 from flowctl.services.calls.calls import cancelled_key, sendable
-from flowctl.services.cluster.outages import committing, needing_database, sending
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
+from flowctl.services.outages import committing, needing_database, sending
 from flowctl.services.queues import queues
 from flowctl.services.records import canvas_keys, keys, repeated_keys
 

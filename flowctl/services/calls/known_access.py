@@ -15,8 +15,8 @@ from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.secret import Secret
 from flowctl.services.access import tokens
 from flowctl.services.calls import webhooks
-from flowctl.services.cluster.outages import LastKnown, unless_unreachable
 from flowctl.services.control import Control, current_revision
+from flowctl.services.outages import LastKnown, unless_unreachable
 
 RENEWAL = 2.0
 """Seconds between two calls of `renew`."""

@@ -25,12 +25,12 @@ from flowctl.errors import (
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import DAEMONS, LIMITED, Right, Role
 from flowctl.model.networks.flow import Socket
-from flowctl.services.cluster.outages import (
+from flowctl.services.control import Control
+from flowctl.services.outages import (
     committing,
     needing_database,
     sending,
 )
-from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll

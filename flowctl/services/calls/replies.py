@@ -33,8 +33,8 @@ from flowctl.services.calls import calls, canvases, publishing, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.cluster import health
-from flowctl.services.cluster.outages import needing_database, sending
 from flowctl.services.control import Control
+from flowctl.services.outages import needing_database, sending
 from flowctl.services.queues import backlog
 from flowctl.system.backoff import Backoff
 

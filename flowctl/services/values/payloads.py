@@ -27,8 +27,8 @@ from flowctl.portable.formats.references import (
 )
 from flowctl.portable.formats.value_files import FETCHED, HAS_MARKS, ValueReader, ValueWriter
 from flowctl.portable.formats.value_formats import FORMATS
-from flowctl.services.cluster.outages import needing_database
 from flowctl.services.control import Control
+from flowctl.services.outages import needing_database
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
 
