@@ -195,7 +195,7 @@ class Outputs:
             for part in set(map(_part, result.back)):
                 self._lines[part].is_full = result.is_full
             self._report_waits()
-        self._confirm(batches + _settle(result))
+        self._confirm(batches + _ended_batches(result))
 
     def _wait(self, outputs: Iterable[_Waiting]) -> None:
         """Append messages to the backlogs of their queues; call it under the lock."""
@@ -232,7 +232,7 @@ class Outputs:
         if has_recovered:
             self._on_error("")
         # First, so that batches are done in the order in which they came.
-        self._confirm(_settle(result))
+        self._confirm(_ended_batches(result))
         if not is_over:
             _later(backlog.pause if result.back else 0.0, partial(self._publish_next, backlog))
 
@@ -276,7 +276,7 @@ def _part(output: _Waiting) -> _Part:
     return outgoing.queue, rank_of(outgoing.message.priority)
 
 
-def _settle(result: _PublishResult) -> list[OutputBatch]:
+def _ended_batches(result: _PublishResult) -> list[OutputBatch]:
     """Leave lost messages in the outbox; return the batch of each message that no longer waits."""
     lost = {output.message.id for _, output in result.lost}
     for batch in {batch for batch, _ in result.lost}:
