@@ -137,8 +137,11 @@ def test_an_administrator_finds_the_marks_in_routes(vault: Vault, routes: Places
 
 
 @ON_SERVERS
-def test_the_owner_finds_the_marks_in_columns_and_commands(vault: Vault, commands: Places) -> None:
-    columns = readable_columns(vault.stage.cluster.settings.state)
+def test_an_administrator_finds_the_marks_in_columns_and_commands(
+    vault: Vault, commands: Places, tmp_path: Path
+) -> None:
+    with account(vault, tmp_path, "guarded-all", "--role admin") as administrator:
+        columns = readable_columns(load(administrator.environment).state)
     for places in (columns, commands):
         assert marks_in(vault, places) >= vault.marks.keys() - {"secret", "key"}
         assert "secret" not in marks_in(vault, places)
