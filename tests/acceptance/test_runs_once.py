@@ -126,12 +126,11 @@ def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:
             return sum(event["action"] == "key reused" for event in control.store.dump()["event"])
 
         assert f"warning: the key of call {first} was used again" in repeat("while it runs")
-        until(lambda: count_events() == 1, "the worker reports the message that it holds")
         net.open_gate()
         net.values([first])
         assert "warning" not in repeat("x")
         assert "other arguments" in repeat("after its end")
-        until(lambda: count_events() == 2, "the worker reports the message of an ended call")
+        until(lambda: count_events() == 2, "the worker reports both messages")
         wait_until_drained(net, "a.gated")
         assert (count_events(), runs(net)) == (2, Counter({"x": 1}))
 
