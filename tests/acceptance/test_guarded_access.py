@@ -31,14 +31,14 @@ from tests.payload_markers import (
 )
 from tests.planted_network import Vault, plant
 
-OF_FAILURES = {"error", "code", "tag", "key", "comment", "printed"}
-OF_READERS = {*OF_FAILURES, "payload", "value"}
+WITHOUT_PAYLOADS = {"error", "code", "tag", "key", "comment"}
+OF_READERS = {*WITHOUT_PAYLOADS, "payload", "printed", "value"}
 ROLES = {
     "viewer": ("--role viewer --network vault", OF_READERS),
     "approver": ("--role approver", {*OF_READERS, "deleted"}),
     "hidden": (
         "--role operator --network vault --payloads hidden",
-        {*OF_FAILURES, "address", "value"},
+        {*WITHOUT_PAYLOADS, "address", "value"},
     ),
     "stranger": ("--role developer --network other", set()),
     "partner": ("--socket other/gate.in", set()),

@@ -261,7 +261,9 @@ def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:
 def test_a_replaced_address_ends_in_a_running_server(api: Api) -> None:
     first = address(api, "inbox.plain")
     assert api("POST", first, json={}).ok
-    printed = api.cluster.flowctl("update", "socket", "inbox.plain", "--new-address", "-y")
+    printed = api.cluster.flowctl(
+        *["update", "socket", "inbox.plain", "--new-address", "-y", "-o", "json"]
+    )
     second = address(api, "inbox.plain")
     assert second in printed
     assert (api("POST", first, json={}).status_code, api("POST", second, json={}).ok) == (404, True)

@@ -80,6 +80,8 @@ class Filter(Struct, frozen=True, kw_only=True):
     """Only workers of this network; daemons log about all networks."""
     only_workers: bool = False
     """Whether logs of daemons are excluded; the database sets it for accounts limited to networks."""
+    without_output: bool = False
+    """Whether lines of the code of processors are excluded; the database sets it if payloads are hidden."""
     tags: tuple[str, ...] = ()
     """Only lines of the runs that this selector matches; the reader applies it, not the hosts."""
 
@@ -400,8 +402,11 @@ def _known_names(control: Control) -> list[str]:
 class _Matcher:
     def __init__(self, log_filter: Filter, pattern: re.Pattern[str] | None) -> None:
         self.since, self.until, self.pattern = log_filter.since, log_filter.until, pattern
+        self.without_output = log_filter.without_output
 
     def __call__(self, line: Line) -> bool:
+        if self.without_output and line.from_code:
+            return False
         is_within = self.since is None or line.at >= self.since
         is_within = is_within and (self.until is None or line.at <= self.until)
         return is_within and (self.pattern is None or bool(self.pattern.search(line.text)))

@@ -89,6 +89,9 @@ BEGIN
         ) AS ends;
         NEW.body := (NEW.body::jsonb || jsonb_build_object('only_workers', TRUE, 'since', since))::text;
     END IF;
+    IF flowctl_hides_payloads() THEN
+        NEW.body := (NEW.body::jsonb || '{"without_output": true}'::jsonb)::text;
+    END IF;
     RETURN NEW;
 END
 $$;
