@@ -76,6 +76,10 @@ def _pause_message(control: Control, _target: Target, found: Socket) -> str:
     return f"{found.network}/{socket_pauses.describe(control, found)}"
 
 
+def _address_message(_control: Control, target: Target, path: str) -> str:
+    return f"webhook {target.address}: POST {path}"
+
+
 def _scaled_message(_control: Control, target: Target, found: Processor) -> str:
     return f"{target.address} scaled to concurrency {found.spec.concurrency:,}"
 
@@ -155,6 +159,11 @@ def _is_paused(target: Target) -> bool:
     return bool(target.document.get("paused"))
 
 
+def _may_be_webhook(target: Target) -> bool:
+    """Return False only if the view knows that it is none; the operation refuses other sockets."""
+    return bool(target.document.get("is_webhook", True))
+
+
 def _waiting_warning(target: Target) -> str:
     ready = target.document.get("ready")
     return "" if ready is None else f"{plural(int(ready), 'message')} waiting"
@@ -181,6 +190,7 @@ CHANGES = (
     _change("processor.copy", "B", "copy with its settings, sockets and inner plugs", _copied_message, argument="name of the copy"),
     _change("socket.pause", "P", "pause this task; the others of its processor continue", _pause_message, when=lambda target: not _is_paused(target)),
     _change("socket.resume", "P", "resume: start its calls again", _pause_message, when=_is_paused),
+    _change("socket.readdress", "R", "replace the address of the webhook", _address_message, when=_may_be_webhook, warning=lambda _target: "its senders get 404 until they use the new address"),
     _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
     _change("plug.delete", "D", "delete the plug", _deleted_message),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),
