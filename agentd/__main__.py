@@ -36,15 +36,15 @@ from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.lazy_modules import stop_deferring
+from flowctl.model.cluster.labels import check_labels
 from flowctl.model.synonyms import option
-from flowctl.planning.host_install import check_labels
 from flowctl.process import log
 from flowctl.process.daemon_options import add_health_options, epilog
 from flowctl.process.hardening import hide
 from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.access import secret_keys
 from flowctl.services.control import open_control
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.services.daemons.host_limits import usable_cores
 
 _log = logging.getLogger(__name__)
 # -P: the folder that agentd was started in must not shadow modules of a worker.

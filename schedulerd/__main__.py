@@ -18,8 +18,8 @@ from flowctl.process import log
 from flowctl.process.daemon_options import add_health_options, epilog, read_timeouts
 from flowctl.process.hardening import hide
 from flowctl.services.control import open_control
+from schedulerd import features
 from schedulerd.daemon import Daemon
-from schedulerd.monitoring import otlp
 from schedulerd.policy import Policy
 
 DESCRIPTION = (
@@ -46,7 +46,7 @@ def main(words: Sequence[str] | None = None) -> int:
     log.set_up(chosen.log_level, chosen.log_format)
     log.follow_file(chosen.paths.logs)
     log.copy_journal_to(chosen.paths.logs / "schedulerd.log")
-    chosen = replace(chosen, adaptors=(*chosen.adaptors, *otlp.adaptors(os.environ)))
+    chosen = replace(chosen, adaptors=(*chosen.adaptors, *features.adaptors_of(os.environ)))
     try:
         with open_control(chosen, name=f"schedulerd {options.name}") as control:
             daemon = Daemon(control, policy, options.name, observe=options.observe)

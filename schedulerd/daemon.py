@@ -19,19 +19,17 @@ from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
 from flowctl.process.systemd import READY, STOPPING, WATCHDOG, notify, status
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.maintenance import database
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
+from schedulerd import rollouts
 from schedulerd.election.heartbeat import Heartbeat
 from schedulerd.election.leader import Leadership
 from schedulerd.election.leader_sign import LeaderSign
+from schedulerd.features import Features
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
-from schedulerd.flow_cache import FlowCache
-from schedulerd.monitoring import channel_trials, rollouts
-from schedulerd.monitoring.alerts import AlertMonitor
-from schedulerd.monitoring.event_adaptors import Adaptors
-from schedulerd.monitoring.retention import CautiousClock, ValueCollector, retire
-from schedulerd.monitoring.stats import Sampler
 from schedulerd.policy import Policy
 from schedulerd.queues import outbox, unrun_calls
 from schedulerd.queues.approvals import DecidedCalls
@@ -39,8 +37,8 @@ from schedulerd.queues.outbox import LeasedCalls
 from schedulerd.queues.queue_requests import QueueRequests
 from schedulerd.queues.queues import QueueSync
 from schedulerd.queues.unrun_calls import UnrunCalls
+from schedulerd.retention import CautiousClock, ValueCollector, retire
 from schedulerd.schedules.cron import Cron
-from schedulerd.snapshot import SnapshotReader
 from schedulerd.timer import RETRY_DELAY, PeriodicJobs
 
 log = logging.getLogger(__name__)
@@ -82,9 +80,7 @@ class LeaderTasks:
         self.cancelled_timers = CancelledTimers(control)
         self.unrun_calls = UnrunCalls(control, self.flow_cache)
         self.queue_requests = QueueRequests(control)
-        self.adaptors = Adaptors(control, term)
-        self.sampler = Sampler(control, snapshots, term)
-        self.alert_monitor = AlertMonitor(control, snapshots, self.adaptors, term)
+        self.features = Features(control, snapshots, term)
 
 
 class Daemon:
@@ -175,7 +171,7 @@ class Daemon:
         self._stopping = True
         if self._tasks is not None:
             self._tasks.queue_requests.finish(LAST_ANSWERS)
-            self._tasks.adaptors.finish(LAST_ANSWERS)
+            self._tasks.features.finish(LAST_ANSWERS)
         self.leadership.close()
         self._heartbeat.close()
         self._timer.stop()
@@ -285,18 +281,21 @@ class Daemon:
             (SLOW, scaled(5.0), "unattended", self._reset_unattended),
             (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
-            (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
-            (SLOW, policy.alerts_every, "alerts", lambda leader: leader.alert_monitor.run(now())),
+            (SLOW, policy.sample_every, "stats", self._feature_job("stats")),
+            (SLOW, policy.alerts_every, "alerts", self._feature_job("alerts")),
             (OLD, policy.retire_every, "retention", lambda _: retire(cautious, policy)),
             (OLD, policy.values_every, "large values", lambda _: values.run()),
         )
         # Polling without adaptors would be a tenth of the cost of an idle scheduler
         if control.settings.adaptors:
-            tasks += ((PROMPT, 0.5, "adaptors", lambda leader: leader.adaptors.run()),)
+            tasks += ((PROMPT, 0.5, "adaptors", self._feature_job("adaptors")),)
         if not control.settings.state.startswith("sqlite:"):
             tasks += ((OLD, scaled(5.0), "moved events", self._correct_moved_events),)
         for thread, seconds, name, act in tasks:
             self._timer.every(seconds, partial(self._act, name, act), thread=thread)
+
+    def _feature_job(self, name: str) -> Callable[[LeaderTasks], int]:
+        return lambda leader: leader.features.run(name, self.leadership.now())
 
     def _publish_unsent(self, tasks: LeaderTasks) -> int:
         age = self._policy.sweep_after
@@ -360,10 +359,7 @@ class Daemon:
 
     def _try_channels(self) -> float:
         """Accept tests of the channels for alerts, each of which changes the revision."""
-        tasks = self._act(
-            "channels",
-            lambda leader: channel_trials.accept(self._control, leader.adaptors, leader.term),
-        )
+        tasks = self._act("channels", self._feature_job("channels"))
         return RETRY_DELAY if tasks is None and self.leadership.term() is not None else NEVER
 
     def _renew_lease(self) -> float:

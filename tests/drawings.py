@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from datetime import UTC, datetime
 
-from flowctl.graph.build import Edge, Graph, Vertex
-from flowctl.graph.glyphs import ASCII, UNICODE
-from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
-from flowctl.graph.picture import Drawing, text
+from flowctl.features.graph.drawing.glyphs import ASCII, UNICODE
+from flowctl.features.graph.drawing.picture import Drawing, text
+from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
+from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.networks.flow import Network, NetworkSpec, Plug, Processor, Socket, Topology
 from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
 from flowctl.model.states import Desired, ProcessorStatus

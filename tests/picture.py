@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from flowctl.graph.glyphs import Glyphs
-from flowctl.graph.layout import Box
-from flowctl.graph.renderer import Picture, TextSlot
+from flowctl.features.graph.drawing.glyphs import Glyphs
+from flowctl.features.graph.drawing.layout import Box
+from flowctl.features.graph.drawing.renderer import Picture, TextSlot
 
 EAST, SOUTH, WEST, NORTH = (1, 0), (0, 1), (-1, 0), (0, -1)
 SIDES = (EAST, SOUTH, WEST, NORTH)

@@ -268,7 +268,8 @@ def serve(name: str) -> None:
 
     unused = ("flowctl.tui", "flowctl.django", "flowctl.portable.django")
     for module in pkgutil.walk_packages(package.__path__, "flowctl."):
-        if not module.name.startswith(unused) and not module.name.endswith("__main__"):
+        is_view = "views" in module.name.split(".")
+        if not (module.name.startswith(unused) or is_view or module.name.endswith("__main__")):
             with suppress(ModuleNotFoundError):  # the benchmark lacks optional packages
                 import_module(module.name)
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later

@@ -16,7 +16,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.process import systemd
-from flowctl.services.hosts.host_limits import memory_limit
+from flowctl.services.daemons.host_limits import memory_limit
 from flowctl.system import procfs
 
 CORES = psutil.cpu_count() or 1

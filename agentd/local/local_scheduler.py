@@ -7,9 +7,9 @@ from math import inf
 
 from agentd.local.local_control import LocalControl
 from flowctl.errors import PublishFailed
+from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from flowctl.services.queues import unrun_calls
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
-from schedulerd.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues import outbox
 from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.schedules.cron import Cron

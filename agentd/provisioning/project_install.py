@@ -33,7 +33,7 @@ from flowctl.recipe.dependencies.collected import (
     name_in,
 )
 from flowctl.recipe.dependencies.requirement_files import GENERATED, PROJECT_URL
-from flowctl.services.hosts.distribution import find_installed
+from flowctl.services.daemons.distribution import find_installed
 from flowctl.text import texts
 
 POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")

@@ -22,7 +22,6 @@ from flowctl.api.approvals import ApprovalHandlers
 from flowctl.api.calls import CallHandlers
 from flowctl.api.documents import json_response
 from flowctl.api.fixed_operations import Schema
-from flowctl.api.metrics import MetricsHandler
 from flowctl.api.problems import problem, response_of
 from flowctl.api.reading import ReadHandlers
 from flowctl.api.rollouts import rollout_routes
@@ -32,6 +31,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
 from flowctl.exit_codes import DENIED, TIMEOUT
+from flowctl.features.monitoring.routes.metrics import MetricsHandler
 from flowctl.model.calls.approvals import LINK_PATH
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks import webhooks

@@ -25,7 +25,7 @@ from flowctl.portable.formats.references import MARK
 from flowctl.services.calls import calls
 from flowctl.services.calls.streams import StreamReader
 from flowctl.services.control import Control
-from flowctl.services.monitoring import stream
+from flowctl.services.records import stream
 from flowctl.services.values.payloads import self_contained
 
 _PAUSE = 0.25

@@ -3,9 +3,15 @@
 from flowctl.cli.frame.lazy import CommandPlace
 
 
+def _path(module: str) -> str:
+    """Return the full name of a module of `cli/commands`, or of one that begins with `features`."""
+    package = "flowctl" if module.startswith("features.") else "flowctl.cli.commands"
+    return f"{package}.{module}"
+
+
 def _section(title: str, *rows: tuple[str, str, str]) -> dict[str, CommandPlace]:
     return {
-        name: CommandPlace(f"flowctl.cli.commands.{module}", text, title, hidden=not title)
+        name: CommandPlace(_path(module), text, title, hidden=not title)
         for name, module, text in rows
     }
 
@@ -18,7 +24,7 @@ COMMANDS = {
         ("dev", "ui:dev_app", "Run a project privately and apply each saved change."),
         ("try", "trial", "Try one input on this machine and show what each call did."),
         ("run", "run", "Run a whole job on this machine, print its results and stop."),
-        ("library", "library", "Save processors and insert them into networks."),
+        ("library", "features.editor.commands.library", "Save processors and insert them into networks."),
         ("explain", "explain", "Explain recipe keys, exit codes and object kinds."),
         ("import", "import_recipe", "Convert a file of PYFI, the predecessor of flowctl."),
     ),
@@ -37,17 +43,17 @@ COMMANDS = {
     **_section(
         "Inspect",
         ("ui", "ui", "Open the cockpit, the full-screen interface."),
-        ("status", "health:status_app", "Show an overview of the cluster and its problems."),
+        ("status", "features.monitoring.commands.health:status_app", "Show an overview of the cluster and its problems."),
         ("ls", "show:ls_app", "List objects of a kind."),
         ("show", "show:show_app", "Show the details of objects."),
-        ("why", "health:why_app", "Explain the state of a processor."),
+        ("why", "features.monitoring.commands.health:why_app", "Explain the state of a processor."),
         ("logs", "logs", "Show logs of daemons, workers and calls."),
         ("trace", "traces", "Show the calls of a run as a tree, with timings."),
         ("find", "find", "Find runs by a tag or key, and show where they are."),
-        ("top", "top", "Show resource usage of hosts, processors, queues and tasks."),
-        ("graph", "graph", "Draw a network as a graph."),
-        ("tree", "tree", "Show networks, processors and workers as a tree."),
-        ("alerts", "alerts", "List active alerts, manage their rules and test their channels."),
+        ("top", "features.monitoring.commands.top", "Show resource usage of hosts, processors, queues and tasks."),
+        ("graph", "features.graph.commands.graph", "Draw a network as a graph."),
+        ("tree", "features.monitoring.commands.tree", "Show networks, processors and workers as a tree."),
+        ("alerts", "features.alerts.commands.alerts", "List active alerts, manage their rules and test their channels."),
         ("events", "events:events_app", "Show recent events, or follow new ones."),
         ("history", "history:history_app", "Show who changed what, and when."),
     ),
@@ -75,8 +81,8 @@ COMMANDS = {
         ("restart", "lifecycle:restart_app", "Restart the workers of processors."),
         ("kill", "lifecycle:kill_app", "Kill workers; their agents start replacements."),
         ("add", "add", "Add a processor, socket, plug, deployment or network."),
-        ("edit", "edit", "Edit a live object in $EDITOR."),
-        ("copy", "copies", "Copy a processor or a network."),
+        ("edit", "features.editor.commands.edit", "Edit a live object in $EDITOR."),
+        ("copy", "features.editor.commands.copies", "Copy a processor or a network."),
         ("rename", "rename", "Rename a processor or a network."),
         ("delete", "delete", "Delete objects."),
         ("undo", "history:undo_app", "Undo the latest change."),
@@ -89,17 +95,17 @@ COMMANDS = {
     ),
     **_section(
         "Administration",
-        ("doctor", "health:doctor_app", "Check this installation."),
-        ("report", "incident", "Write an incident report for a colleague or maintainer."),
-        ("backup", "backup", "Back up the database and the messages in queues."),
-        ("recover", "backup:recover_app", "Restore a cluster from a backup."),
+        ("doctor", "features.monitoring.commands.health:doctor_app", "Check this installation."),
+        ("report", "features.reports.commands.incident", "Write an incident report for a colleague or maintainer."),
+        ("backup", "features.backup.commands.backup", "Back up the database and the messages in queues."),
+        ("recover", "features.backup.commands.backup:recover_app", "Restore a cluster from a backup."),
         ("gc", "retention", "Remove expired records."),
         ("db", "db", "Create, migrate, check, dump or drop the database."),
         ("config", "config", "Show the settings and paths, with their sources."),
         ("context", "contexts", "Manage contexts, which name clusters."),
-        ("host", "host", "Install and upgrade flowctl on other hosts over SSH."),
+        ("host", "features.hosts.commands.host", "Install and upgrade flowctl on other hosts over SSH."),
         ("agent", "agents", "Drain, resume, stop or remove agents."),
-        ("service", "service", "Manage the daemons as systemd services."),
+        ("service", "features.hosts.commands.service", "Manage the daemons as systemd services."),
         ("serve", "serve", "Serve the HTTP API."),
         ("secret", "secret", "Manage the secrets that functions receive."),
         ("store", "store", "Choose where large values are stored."),
@@ -120,7 +126,7 @@ COMMANDS = {
     ),
     **_section(
         "",
-        ("resident", "resident", "Run the internal commands of `flowctl host`."),
+        ("resident", "features.hosts.commands.resident", "Run the internal commands of `flowctl host`."),
     ),
 }  # fmt: skip
 """The commands as `flowctl help --all` lists them; those without a section are internal."""

@@ -31,7 +31,6 @@ from flowctl.services.calls import calls, canvases, failures, replays
 from flowctl.services.cluster import processors
 from flowctl.services.local import comparisons
 from flowctl.services.maintenance import database
-from flowctl.services.monitoring import waits
 from flowctl.services.networks import (
     applying,
     python_flows,
@@ -43,6 +42,7 @@ from flowctl.services.networks import (
 )
 from flowctl.services.records import call_selectors
 from flowctl.services.runs import found_runs, replay_plans, tagged_cancellations
+from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
     from flowctl.model.calls.causes import Explanation

@@ -41,8 +41,8 @@ from flowctl.services.calls import (
     streams,
 )
 from flowctl.services.calls.replies import PendingCall
-from flowctl.services.monitoring import events, waits
-from flowctl.services.records import tags
+from flowctl.services.records import events, tags
+from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
     from flowctl.model.calls.tags import Tag

@@ -1,6 +1,6 @@
 """The findings about agents, processors, queues and calls: each condition and its words.
 
-Services and the scheduler read the objects; `services/monitoring/checks.py` runs all checks.
+Services and the scheduler read the objects; `features/monitoring/services/checks.py` runs all checks.
 """
 
 from __future__ import annotations

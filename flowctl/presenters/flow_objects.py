@@ -47,7 +47,7 @@ def _processor(control: Control, name: str) -> Sheet:
     from flowctl.render.cluster.health import with_findings
     from flowctl.services.cluster import fleet, health
     from flowctl.services.editing import library
-    from flowctl.services.monitoring import events
+    from flowctl.services.records import events
 
     now = control.clock.now()
     found = locks.with_locks(control, [processors.find(control, name)])[0]
@@ -76,7 +76,7 @@ def _sockets(control: Control, which: Selection) -> Table:
 
 def _socket(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.monitoring import joins
+    from flowctl.services.waits import joins
 
     found = sockets.find(control, name)
     all_plugs = plugs.list_plugs(control, found.network)
@@ -94,9 +94,9 @@ def _socket(control: Control, name: str) -> Sheet:
         sheet = flow_views.with_webhook(sheet, found, found.spec.webhook, path)
     if found.spec.webhook is None and not found.paused:
         return sheet
+    from flowctl.features.monitoring.services.checks import refused_deliveries
     from flowctl.planning.findings import paused_socket
     from flowctl.render.cluster.health import with_findings
-    from flowctl.services.monitoring.checks import refused_deliveries
 
     refused = refused_deliveries(control, found.network)
     own = [finding for finding in refused if finding.name == found.name]
@@ -109,7 +109,7 @@ def _socket(control: Control, name: str) -> Sheet:
 def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
     from flowctl.render.calls.waits import waits
-    from flowctl.services.monitoring.waits import of_sockets
+    from flowctl.services.waits.waits import of_sockets
 
     found = of_sockets(control, own, plugs.list_plugs(control, own[0].network)) if own else []
     return [("Waits", waits(found, control.clock.now()))] if found else []
@@ -117,8 +117,8 @@ def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
 
 def _levels(control: Control, network: str, *names: str) -> Table:
     # Only who shows one object pays for what measures pictures.
-    from flowctl.render.cluster import queue_rates as level_views
-    from flowctl.services.monitoring import queue_rates
+    from flowctl.features.monitoring.services import queue_rates
+    from flowctl.features.monitoring.text import queue_rates as level_views
 
     found = queue_rates.list_rates(control, network)
     mine = [level for level in found if level.name in names]
@@ -127,7 +127,7 @@ def _levels(control: Control, network: str, *names: str) -> Table:
 
 def _joins(control: Control, which: Selection) -> Table:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.monitoring import joins
+    from flowctl.services.waits import joins
 
     found = joins.list_joins(control, which.network, which.processor)
     return join_views.joins(found, control.clock.now())
@@ -135,7 +135,7 @@ def _joins(control: Control, which: Selection) -> Table:
 
 def _join(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.monitoring import joins
+    from flowctl.services.waits import joins
 
     row, values = joins.find(control, name)
     return join_views.join_sheet(row, values, control.clock.now())

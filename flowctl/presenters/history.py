@@ -1,4 +1,4 @@
-"""Listings and details of changes, versions and alerts."""
+"""Listings and details of changes and versions."""
 
 from __future__ import annotations
 
@@ -7,13 +7,10 @@ from collections.abc import Iterator
 from flowctl.errors import NotFound
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table, tables
-from flowctl.render.cluster import alerts as alert_views
-from flowctl.render.networks import flow_tables as flow_views
 from flowctl.render.networks import history as history_views
 from flowctl.render.networks import versions as version_views
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.monitoring import alerts
 from flowctl.services.networks import versions
 
 
@@ -38,15 +35,6 @@ def _version(control: Control, name: str) -> Sheet:
     return version_views.version_sheet(found.name, found.entry, found.changes, found.later, now)
 
 
-def _alerts(control: Control, which: Selection) -> Table:
-    return alert_views.alerts(alerts.list_alerts(control, which.network), control.clock.now())
-
-
-def _alert(control: Control, name: str) -> Sheet:
-    found, now = alerts.find(control, name), control.clock.now()
-    return flow_views.row_sheet("alert", name, alert_views.ALERTS, found, now)
-
-
 def _all_changes(control: Control, which: Selection) -> Iterator[Table]:
     found = change_log.pages(control, which.network)
     return tables(found, lambda some: history_views.history(some, control.clock.now()))
@@ -63,5 +51,4 @@ def _all_versions(control: Control, which: Selection) -> Iterator[Table]:
 PAGES = {
     "change": Page(_changes, _change, _all_changes),
     "version": Page(_versions, _version, _all_versions),
-    "alert": Page(_alerts, _alert),
 }

@@ -11,14 +11,23 @@ from flowctl.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
 
 _MODULES = {
-    "flow_objects": ("network", "processor", "socket", "task", "join", "schedule", "plug"),
-    "queues": ("queue",),
-    "waits": ("wait",),
-    "approvals": ("approval",),
-    "rollouts": ("rollout",),
-    "hosts": ("node", "agent", "scheduler", "deployment", "worker"),
-    "records": ("call", "run", "event"),
-    "history": ("change", "version", "alert"),
+    "flowctl.presenters.flow_objects": (
+        "network",
+        "processor",
+        "socket",
+        "task",
+        "join",
+        "schedule",
+        "plug",
+    ),
+    "flowctl.presenters.queues": ("queue",),
+    "flowctl.presenters.waits": ("wait",),
+    "flowctl.presenters.approvals": ("approval",),
+    "flowctl.presenters.rollouts": ("rollout",),
+    "flowctl.presenters.hosts": ("node", "agent", "scheduler", "deployment", "worker"),
+    "flowctl.presenters.records": ("call", "run", "event"),
+    "flowctl.presenters.history": ("change", "version"),
+    "flowctl.features.alerts.pages.alerts": ("alert",),
 }
 """Each module has the `PAGES` of its kinds, and is loaded for the first of them."""
 _MODULE = {kind: module for module, kinds in _MODULES.items() for kind in kinds}
@@ -63,5 +72,5 @@ def names(control: Control, kind: str) -> list[str]:
 def _of(kind: str) -> Page:
     if kind not in _MODULE:
         raise InvalidInput(f'"{kind}" cannot be listed')
-    found: Page = import_module(f"flowctl.presenters.{_MODULE[kind]}").PAGES[kind]
+    found: Page = import_module(_MODULE[kind]).PAGES[kind]
     return found

@@ -12,8 +12,8 @@ from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.cluster.health import with_findings
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages
 from flowctl.services.queues import orphaned_queues, queues, trash
+from flowctl.services.waits import blocked_messages
 
 
 def _queues(control: Control, which: Selection) -> Table:

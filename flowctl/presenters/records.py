@@ -17,10 +17,10 @@ from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages, tags
+from flowctl.services.records import call_pages, events, tags
 from flowctl.services.records.call_pages import ROWS
+from flowctl.services.waits import waits
 from flowctl.text.approval_links import hide_links_in_body
 from flowctl.text.formatting import first_of
 

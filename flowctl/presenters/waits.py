@@ -6,7 +6,7 @@ from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.calls import waits as wait_views
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
+from flowctl.services.waits import waits
 
 _GROUPS = 100
 """Partitions or joins in the details of a wait."""

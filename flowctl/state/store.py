@@ -18,6 +18,7 @@ from flowctl.forking import Lock
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from flowctl.features.alerts.storage.alerts import Alerts
     from flowctl.state.accounts.accounts import Accounts
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
@@ -58,7 +59,6 @@ if TYPE_CHECKING:
     from flowctl.state.networks.queue_traits import QueueTraits
     from flowctl.state.networks.rollouts import Rollouts
     from flowctl.state.networks.secret import Secrets
-    from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
     from flowctl.state.records.events import Events
     from flowctl.state.records.learned_sends import LearnedSends
@@ -95,7 +95,7 @@ def _repository(module: str, name: str) -> Any:
 
     def make(store: Store | Traffic) -> Any:
         database = store._database  # noqa: SLF001 - first: the driver decides what peewee imports
-        return getattr(import_module(f"flowctl.state.{module}"), name)(database)
+        return getattr(import_module(f"flowctl.{module}"), name)(database)
 
     return _once(make)
 
@@ -107,39 +107,39 @@ class Traffic:
         self._database = database
         self.opening = opening
 
-    recorder: Recorder = _repository("calls.commit", "Recorder")
+    recorder: Recorder = _repository("state.calls.commit", "Recorder")
     """Records the starts and outcomes of calls."""
-    calls: Calls = _repository("calls.calls", "Calls")
+    calls: Calls = _repository("state.calls.calls", "Calls")
     """Recorded calls, results and runs."""
-    outbox: Outbox = _repository("calls.outbox", "Outbox")
+    outbox: Outbox = _repository("state.calls.outbox", "Outbox")
     """Messages that the broker has not confirmed."""
-    joins: Joins = _repository("calls.joins", "Joins")
+    joins: Joins = _repository("state.calls.joins", "Joins")
     """Values that wait in joins and gathers."""
-    left_values: LeftValues = _repository("calls.left_values", "LeftValues")
+    left_values: LeftValues = _repository("state.calls.left_values", "LeftValues")
     """Values that waited in a join when its socket was removed."""
-    held: HeldCalls = _repository("calls.held_calls", "HeldCalls")
+    held: HeldCalls = _repository("state.calls.held_calls", "HeldCalls")
     """Calls that wait for their partition, their turn or a decision."""
-    partitions: Partitions = _repository("calls.partitions", "Partitions")
+    partitions: Partitions = _repository("state.calls.partitions", "Partitions")
     """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
-    approvals: Approvals = _repository("calls.approvals", "Approvals")
+    approvals: Approvals = _repository("state.calls.approvals", "Approvals")
     """Decisions about the calls that approvals hold."""
-    streams: Streams = _repository("calls.streams", "Streams")
+    streams: Streams = _repository("state.calls.streams", "Streams")
     """Values that streams have passed on."""
-    entries: TaskEntries = _repository("calls.task_entries", "TaskEntries")
+    entries: TaskEntries = _repository("state.calls.task_entries", "TaskEntries")
     """What the result backend for Celery stores beside the records of calls."""
-    waits: Waits = _repository("calls.waits", "Waits")
+    waits: Waits = _repository("state.calls.waits", "Waits")
     """One view of held calls, values in joins and timers."""
-    owners: CallOwners = _repository("calls.call_owners", "CallOwners")
+    owners: CallOwners = _repository("state.calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
-    canvases: OpenCanvases = _repository("calls.open_canvases", "OpenCanvases")
+    canvases: OpenCanvases = _repository("state.calls.open_canvases", "OpenCanvases")
     """Canvases that have not ended, and the steps that they still need."""
-    cancels: Cancels = _repository("calls.cancels", "Cancels")
+    cancels: Cancels = _repository("state.calls.cancels", "Cancels")
     """Cancelled calls, canvases and runs."""
-    keys: ReusedKeys = _repository("calls.reused_keys", "ReusedKeys")
+    keys: ReusedKeys = _repository("state.calls.reused_keys", "ReusedKeys")
     """Keys that are used again after a cancellation."""
-    retries: RetriedCalls = _repository("calls.retried_calls", "RetriedCalls")
+    retries: RetriedCalls = _repository("state.calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
-    unrun_calls: UnrunCalls = _repository("calls.unrun_calls", "UnrunCalls")
+    unrun_calls: UnrunCalls = _repository("state.calls.unrun_calls", "UnrunCalls")
     """Ends calls that no worker records."""
 
     def preload(self) -> None:
@@ -189,69 +189,69 @@ class Store:
         self._shared = shared
         self._limited: dict[tuple[str, ...], Store] = {}
 
-    flows: Flows = _repository("networks.flows", "Flows")
+    flows: Flows = _repository("state.networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
-    rollouts: Rollouts = _repository("networks.rollouts", "Rollouts")
+    rollouts: Rollouts = _repository("state.networks.rollouts", "Rollouts")
     """New versions that run beside the previous ones."""
-    fleet: Fleets = _repository("fleet.fleet", "Fleets")
+    fleet: Fleets = _repository("state.fleet.fleet", "Fleets")
     """Nodes, agents, deployments, workers."""
-    upgrades: Upgrades = _repository("fleet.upgrades", "Upgrades")
+    upgrades: Upgrades = _repository("state.fleet.upgrades", "Upgrades")
     """The processes of the previous release."""
-    hosts: Hosts = _repository("fleet.hosts", "Hosts")
+    hosts: Hosts = _repository("state.fleet.hosts", "Hosts")
     """The hosts of `flowctl host`, with their SSH addresses."""
-    schedulers: Schedulers = _repository("fleet.schedulers", "Schedulers")
+    schedulers: Schedulers = _repository("state.fleet.schedulers", "Schedulers")
     """The leading scheduler and the standbys."""
-    worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")
+    worker_reports: WorkerReports = _repository("state.fleet.worker_reports", "WorkerReports")
     """The cancellations and plugs that each worker has read, and its release."""
-    timers: Timers = _repository("calls.timers", "Timers")
+    timers: Timers = _repository("state.calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
-    queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")
+    queue_traits: QueueTraits = _repository("state.networks.queue_traits", "QueueTraits")
     """The priorities and expiries that senders have used in each queue."""
-    durability: Durability = _repository("backends.durability", "Durability")
+    durability: Durability = _repository("state.backends.durability", "Durability")
     """What a commit waits for."""
-    events: Events = _repository("records.events", "Events")
+    events: Events = _repository("state.records.events", "Events")
     """Recorded events."""
-    tags: Tags = _repository("records.tags", "Tags")
+    tags: Tags = _repository("state.records.tags", "Tags")
     """Tags of runs."""
-    call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
+    call_totals: CallTotals = _repository("state.records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
-    call_samples: CallSamples = _repository("calls.call_samples", "CallSamples")
+    call_samples: CallSamples = _repository("state.calls.call_samples", "CallSamples")
     """Random samples of recorded calls."""
-    learned_sends: LearnedSends = _repository("records.learned_sends", "LearnedSends")
+    learned_sends: LearnedSends = _repository("state.records.learned_sends", "LearnedSends")
     """Which socket sends to which."""
-    scheduling: Scheduling = _repository("fleet.scheduling", "Scheduling")
+    scheduling: Scheduling = _repository("state.fleet.scheduling", "Scheduling")
     """Lease of the leader, fired schedules, samples."""
-    journal: Journal = _repository("networks.journal", "Journal")
+    journal: Journal = _repository("state.networks.journal", "Journal")
     """Changes by users."""
-    alerts: Alerts = _repository("records.alerts", "Alerts")
+    alerts: Alerts = _repository("features.alerts.storage.alerts", "Alerts")
     """Raised alerts and their rules."""
-    requests: Requests = _repository("requests.requests", "Requests")
+    requests: Requests = _repository("state.requests.requests", "Requests")
     """Requests to agents, workers and the scheduler, and their responses."""
-    renaming: Renaming = _repository("renames.renaming", "Renaming")
+    renaming: Renaming = _repository("state.renames.renaming", "Renaming")
     """New names for networks and processors, and the history of all names."""
-    retention: Retention = _repository("records.retention", "Retention")
+    retention: Retention = _repository("state.records.retention", "Retention")
     """Retention times."""
-    values: StoredValues = _repository("records.stored_values", "StoredValues")
+    values: StoredValues = _repository("state.records.stored_values", "StoredValues")
     """Large values that messages refer to, and their stores."""
-    dumps: Dumps = _repository("backup.dumps", "Dumps")
+    dumps: Dumps = _repository("state.backup.dumps", "Dumps")
     """Dumps of all tables."""
-    sent_messages: SentMessages = _repository("requests.sent_messages", "SentMessages")
+    sent_messages: SentMessages = _repository("state.requests.sent_messages", "SentMessages")
     """Messages that are sent while a backup is made."""
-    secrets: Secrets = _repository("networks.secret", "Secrets")
+    secrets: Secrets = _repository("state.networks.secret", "Secrets")
     """Encrypted secrets of functions."""
-    project_files: ProjectFiles = _repository("networks.project_files", "ProjectFiles")
+    project_files: ProjectFiles = _repository("state.networks.project_files", "ProjectFiles")
     """The files of uploaded projects."""
-    library: Library = _repository("networks.library", "Library")
+    library: Library = _repository("state.networks.library", "Library")
     """Library entries that users added."""
-    tokens: Tokens = _repository("accounts.tokens", "Tokens")
+    tokens: Tokens = _repository("state.accounts.tokens", "Tokens")
     """Tokens of the HTTP API."""
-    accounts: Accounts = _repository("accounts.accounts", "Accounts")
+    accounts: Accounts = _repository("state.accounts.accounts", "Accounts")
     """Accounts that the server authenticates."""
-    connections: Connections = _repository("backends.connections", "Connections")
+    connections: Connections = _repository("state.backends.connections", "Connections")
     """The connections that the server allows."""
-    disk_space: DiskSpace = _repository("disk_space", "DiskSpace")
+    disk_space: DiskSpace = _repository("state.disk_space", "DiskSpace")
     """The unused space in a database file."""
-    _schema: Schema = _repository("schema", "Schema")
+    _schema: Schema = _repository("state.schema", "Schema")
 
     @_once
     def traffic(self) -> Traffic:

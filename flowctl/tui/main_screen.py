@@ -13,13 +13,23 @@ from typing import Any
 from textual import events
 from textual.screen import Screen
 
+from flowctl.features.editor.views.add_menu import AddMenu
+from flowctl.features.editor.views.code_editor import CodeEditor
+from flowctl.features.editor.views.draft_copies import DraftCopies
+from flowctl.features.editor.views.library_saving import LibrarySaving
+from flowctl.features.editor.views.message_sender import MessageSender
+from flowctl.features.editor.views.network_editor import NetworkEditor
+from flowctl.features.editor.views.plug_menu import PlugMenu
+from flowctl.features.editor.views.processor_editor import ProcessorEditor
+from flowctl.features.editor.views.settings_editor import SettingsEditor
+from flowctl.features.editor.views.trial_runner import TrialRunner
+from flowctl.features.monitoring.views.alert_notifier import AlertNotifier
 from flowctl.model.local_run import Trial
 from flowctl.render.basics.lines import Line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.tui.commands import switch_context
 from flowctl.tui.commands.action_runner import ActionRunner
-from flowctl.tui.commands.alert_notifier import AlertNotifier
 from flowctl.tui.commands.command_line import CommandLine
 from flowctl.tui.commands.helping import no_use, tabs
 from flowctl.tui.commands.navigation import Navigation
@@ -38,16 +48,6 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.typeahead import TypeAhead
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import History, ViewPlace
-from flowctl.tui.editor.add_menu import AddMenu
-from flowctl.tui.editor.code_editor import CodeEditor
-from flowctl.tui.editor.draft_copies import DraftCopies
-from flowctl.tui.editor.library_saving import LibrarySaving
-from flowctl.tui.editor.message_sender import MessageSender
-from flowctl.tui.editor.network_editor import NetworkEditor
-from flowctl.tui.editor.plug_menu import PlugMenu
-from flowctl.tui.editor.processor_editor import ProcessorEditor
-from flowctl.tui.editor.settings_editor import SettingsEditor
-from flowctl.tui.editor.trial_runner import TrialRunner
 from flowctl.tui.widgets.canvas import Bar, Canvas
 from flowctl.tui.widgets.panels import Dialog, Panel
 from flowctl.tui.widgets.prompt import Prompt, Question

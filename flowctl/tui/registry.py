@@ -2,6 +2,20 @@
 
 from __future__ import annotations
 
+from flowctl.features.alerts.views.alerts import Alerts
+from flowctl.features.editor.views.add_menu import AddMenu
+from flowctl.features.editor.views.code_editor import KINDS, CodeEditor
+from flowctl.features.editor.views.draft_copies import DraftCopies
+from flowctl.features.editor.views.library_saving import LibrarySaving
+from flowctl.features.editor.views.message_sender import MessageSender
+from flowctl.features.editor.views.network_editor import NetworkEditor
+from flowctl.features.editor.views.plug_menu import PlugMenu
+from flowctl.features.editor.views.settings_editor import SettingsEditor
+from flowctl.features.editor.views.trial_runner import TrialRunner
+from flowctl.features.graph.views.drafted_view import DraftedView
+from flowctl.features.graph.views.graph import Graph
+from flowctl.features.monitoring.views.bottlenecks import show_bottleneck
+from flowctl.features.monitoring.views.tasks import Tasks
 from flowctl.tui.commands.command_line import CommandLine
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.commands.operations import CHANGES
@@ -11,21 +25,8 @@ from flowctl.tui.core.actions import Action, Group, Registry, on
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view import View, moves, opens, switch
-from flowctl.tui.editor.add_menu import AddMenu
-from flowctl.tui.editor.code_editor import KINDS, CodeEditor
-from flowctl.tui.editor.draft_copies import DraftCopies
-from flowctl.tui.editor.library_saving import LibrarySaving
-from flowctl.tui.editor.message_sender import MessageSender
-from flowctl.tui.editor.network_editor import NetworkEditor
-from flowctl.tui.editor.plug_menu import PlugMenu
-from flowctl.tui.editor.settings_editor import SettingsEditor
-from flowctl.tui.editor.trial_runner import TrialRunner
-from flowctl.tui.graph.drafted_view import DraftedView
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.views import VIEWS
-from flowctl.tui.views.alerts import Alerts
-from flowctl.tui.views.graph import Graph
-from flowctl.tui.views.tasks import Tasks
 
 EVERYWHERE = (
     Action("prompt.command", (":",), "enter a command", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_prompt())),
@@ -62,7 +63,7 @@ LISTS = (
     Action("list.faults", ("F",), "show only objects with problems", Group.FILTER, "list", handler=on(ListView, lambda view: view.do_faults())),
     Action("list.next-fault", ("n",), "next problem", Group.MOVE, "list", handler=on(ListView, lambda view: view.do_fault(1))),
     Action("list.last-fault", ("N",), "previous problem", Group.MOVE, "list", handler=on(ListView, lambda view: view.do_fault(-1))),
-    Action("list.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "list", LIMITED, handler=on(Navigation, lambda navigation: navigation.do_limit())),
+    Action("list.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "list", LIMITED, handler=on(Navigation, show_bottleneck)),
     Action("mark.one", ("space",), "mark the row and move down", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark())),
     Action("mark.range", ("V",), "mark all rows from the last mark to here", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark_range())),
     Action("mark.all", ("*",), "mark all rows that match the filter", Group.MARK, "list", handler=on(ListView, lambda view: view.do_mark_all())),

@@ -20,9 +20,9 @@ from flowctl.model.states import WorkerStatus
 from flowctl.planning.autoscale import ScalingHistory, autoscale
 from flowctl.planning.health import should_run
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.quiet_queues import QuietQueues, awake
 from schedulerd.fleet.extensions import Extensions, Key
-from schedulerd.flow_cache import FlowCache
-from schedulerd.queues.quiet_queues import QuietQueues, awake
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from math import inf
 from flowctl.failpoints import reach
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import publish
 
 FORGET_INTERVAL = 600.0

@@ -16,8 +16,8 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.naming import DEAD, parked_queue
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import renamed_queues
-from schedulerd.flow_cache import FlowCache
 
 log = logging.getLogger(__name__)
 

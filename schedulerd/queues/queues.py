@@ -12,15 +12,15 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import ForeignQueue, QueueMismatch
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
+from flowctl.services.leader.quiet_queues import QuietQueues, Turns
 from flowctl.services.networks import renamed_queues
-from schedulerd.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.queue_replacement import (
     in_use,
     replace_queue,
     restore_messages,
     unfinished_replacements,
 )
-from schedulerd.queues.quiet_queues import QuietQueues, Turns
 
 log = logging.getLogger(__name__)
 

@@ -20,9 +20,9 @@ from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ProcessorStatus
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, orphaned_queues, queues, unrun_calls
-from schedulerd.flow_cache import CachedFlows, FlowCache
 
 INTERVAL = 1.0
 """Seconds between runs."""

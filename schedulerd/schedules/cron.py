@@ -36,7 +36,7 @@ from flowctl.planning.schedule import (
     zone_of,
 )
 from flowctl.services.control import Control
-from schedulerd.flow_cache import CachedFlows, FlowCache
+from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.outbox import publish
 from schedulerd.schedules.scheduled_runs import ScheduledRun
 

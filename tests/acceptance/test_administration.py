@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.features.monitoring.services import doctor
 from flowctl.model.cluster.access import Role
 from flowctl.services import change_log
-from flowctl.services.maintenance import doctor
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.cluster import Cluster

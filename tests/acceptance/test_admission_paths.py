@@ -14,7 +14,7 @@ from flowctl import Flow, pipeline
 from flowctl.errors import FlowError
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Outgoing
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import sweep
 from tests.cluster import Cluster, until
 from tests.flows import message

@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from flowctl.errors import TimedOut
-from flowctl.services.maintenance import backups, received_messages
+from flowctl.features.backup.services import backups, received_messages
 from tests.accounts import AccountCluster
 from tests.cluster import until
 from tests.freezing import freeze

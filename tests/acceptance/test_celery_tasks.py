@@ -24,9 +24,9 @@ from kombu.exceptions import ChannelError, OperationalError
 from flowctl import LocalFlow
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
+from flowctl.features.monitoring.rules.stalls import long_calls
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL
-from flowctl.planning.stalls import long_calls
 from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish

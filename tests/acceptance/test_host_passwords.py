@@ -18,8 +18,8 @@ from flowctl.config import passwords
 from flowctl.config.settings import known_contexts, load
 from flowctl.config.url_files import files_in, without_files
 from flowctl.errors import Denied, Unavailable
-from flowctl.services.hosts import host_logins, host_passwords
-from flowctl.services.maintenance import certificates
+from flowctl.features.hosts.services import host_logins, host_passwords
+from flowctl.features.monitoring.services import certificates
 from flowctl.state.store import open_store
 from tests.cluster import Cluster, until
 from tests.needs import need

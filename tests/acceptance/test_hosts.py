@@ -15,7 +15,7 @@ from unittest.mock import patch
 import pytest
 
 from flowctl import __version__
-from flowctl.services.hosts import host_keys
+from flowctl.features.hosts.services import host_keys
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import sshd

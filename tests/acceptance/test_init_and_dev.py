@@ -16,7 +16,7 @@ import requests
 
 from flowctl.config.paths import find_paths
 from flowctl.errors import InvalidInput
-from flowctl.services.hosts import distribution, local_daemons
+from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.local import projects
 from flowctl.system.polling import poll
 from tests.cluster import until

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from flowctl.features.monitoring.jobs import otlp
 from flowctl.model.ids import derived_id
-from schedulerd.monitoring import otlp
 from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage

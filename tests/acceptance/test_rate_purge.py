@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.monitoring import why
+from flowctl.features.monitoring.services import why
 from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
 from tests.command import Command

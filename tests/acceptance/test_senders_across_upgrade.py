@@ -12,7 +12,7 @@ import pytest
 
 from flowctl import Flow
 from flowctl.errors import SchemaMismatch
-from flowctl.services.hosts.worker_replacement import replace_workers
+from flowctl.features.hosts.services.worker_replacement import replace_workers
 from tests.cluster import Cluster, Daemon, until
 from tests.network_driver import STEPS, Stage, stage
 from tests.previous_release import PREVIOUS, PreviousRelease

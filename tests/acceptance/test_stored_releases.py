@@ -12,8 +12,8 @@ import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.store import Store
-from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from tests.cluster import Cluster, until
 from tests.released import files

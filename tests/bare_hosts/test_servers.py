@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from flowctl.planning.servers.changes import FOLDER
-from flowctl.planning.servers.configuration import POSTGRES_PEM, RABBITMQ_PEM
+from flowctl.features.hosts.rules.servers.changes import FOLDER
+from flowctl.features.hosts.rules.servers.configuration import POSTGRES_PEM, RABBITMQ_PEM
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN, Site, address
 from tests.cluster import until

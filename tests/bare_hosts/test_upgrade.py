@@ -15,7 +15,7 @@ HOSTS = ("h1", "h2", "h3")
 AUTHORITY = "/etc/ssl/cluster.pem"
 _INSTALL_SERVERS = f"""
 from pathlib import Path
-from flowctl.services.hosts.ssh import reach
+from flowctl.features.hosts.services.ssh import reach
 from flowctl.services.servers import setup
 
 with reach("root@{SERVERS_HOST}", report=lambda line: None) as shell:

@@ -14,10 +14,10 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from flowctl.graph.build import Graph
-from flowctl.graph.labels import Level
-from flowctl.graph.layout import Orient
-from flowctl.graph.picture import PictureOptions, draw, text
+from flowctl.features.graph.drawing.labels import Level
+from flowctl.features.graph.drawing.layout import Orient
+from flowctl.features.graph.drawing.picture import PictureOptions, draw, text
+from flowctl.features.monitoring.rules.build import Graph
 from tests.drawings import R1, graph, overlay
 
 

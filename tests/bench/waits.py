@@ -13,7 +13,7 @@ from flowctl import Flow
 from flowctl.client.values import payload
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
-from flowctl.services.monitoring.waits import list_waits
+from flowctl.services.waits.waits import list_waits
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import family

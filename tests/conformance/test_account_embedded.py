@@ -9,13 +9,12 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import Denied, StateDenied
+from flowctl.features.monitoring.services import doctor, why
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.locks import Lock
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control, open_control
-from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import why
 from flowctl.services.networks import outdated_copies
 from tests import stores
 from tests.accounts import Team

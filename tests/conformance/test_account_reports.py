@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import load
+from flowctl.features.reports.services import incident_reports
+from flowctl.features.reports.services.incident_reports import ReportRequest
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
-from flowctl.services.maintenance import incident_reports
-from flowctl.services.maintenance.incident_reports import ReportRequest
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer

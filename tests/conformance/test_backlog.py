@@ -13,6 +13,7 @@ from msgspec import structs
 
 from flowctl.config.settings import load
 from flowctl.errors import NotFound, Refused
+from flowctl.features.backup.services import backups
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival, Slot, collected
@@ -26,18 +27,17 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services import deletions
 from flowctl.services.calls import approvals, balancing, calls, cancellations, queued
 from flowctl.services.control import open_control
-from flowctl.services.maintenance import backups
-from flowctl.services.monitoring import joins
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import affected, renamed_queues, renaming, undo
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.timers import CancelledTimers
 from flowctl.services.records import retention
+from flowctl.services.waits import joins
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.fields import JsonColumn
 from flowctl.state.db.tables import table_name
-from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox, unrun_calls
-from schedulerd.snapshot import SnapshotReader
 from tests import stores
 
 PLUG = PlugSpec(name="a.split-b.work", source="a.split", target="b.work")

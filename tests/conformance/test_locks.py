@@ -13,6 +13,7 @@ from msgspec import structs
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Refused
+from flowctl.features.monitoring.services import why
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Author
@@ -25,7 +26,6 @@ from flowctl.services.access import secret_values
 from flowctl.services.calls import calls
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import why
 from flowctl.services.networks import networks, recipes, sockets, undo
 from flowctl.services.queues import queues
 from flowctl.state.store import Store

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import load
+from flowctl.features.monitoring.services import status
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import status
 from flowctl.services.networks import networks
 from flowctl.services.queues import orphaned_queues, queues
 from flowctl.services.records import retention

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Conflict, InvalidInput, Refused
+from flowctl.features.monitoring.jobs import call_counter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.evidence import evidence_of
@@ -22,8 +23,7 @@ from flowctl.planning import rollout_reports, verdict
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, withdrawn_code
 from flowctl.state.store import Store
-from schedulerd.monitoring import call_counter
-from schedulerd.monitoring.rollouts import judge_all
+from schedulerd.rollouts import judge_all
 from tests import stores
 from tests.accounts import Team
 from tests.cluster import until

@@ -10,13 +10,13 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import Conflict
+from flowctl.features.backup.services import backups
 from flowctl.recipe.load.parse import parse
 from flowctl.services import change_log, deletions, operations
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
-from flowctl.services.maintenance import backups
 from flowctl.services.networks import recipes, renaming, undo, versions
 from flowctl.services.sources.planned_code import Origin
 from flowctl.state.store import Store

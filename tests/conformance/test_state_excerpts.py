@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.features.reports.storage import excerpts
+from flowctl.features.reports.storage.excerpts import Excerpts, lines
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
-from flowctl.state.backup import excerpts
-from flowctl.state.backup.excerpts import Excerpts, lines
 from flowctl.state.store import Store, open_store
 from tests.stores import apply, beat, finished_commit, ids, shop
 

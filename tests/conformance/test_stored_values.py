@@ -16,6 +16,7 @@ from agentd.worker.inbox import Inbox
 from agentd.worker.value_transfers import ValueTransfers
 from flowctl.config.settings import load
 from flowctl.errors import Denied, InvalidInput, Misconfigured, NotFound, Unavailable
+from flowctl.features.backup.services import backups
 from flowctl.model.calls.messages import ObjectPayload, Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
@@ -25,7 +26,6 @@ from flowctl.portable.formats.references import LARGE, ids_in
 from flowctl.services.access import secret_values
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.maintenance import backups
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues, trash
 from flowctl.services.values import collection, configuration, payloads, transfers

@@ -15,6 +15,7 @@ from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
+from flowctl.features.monitoring.services import status
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
@@ -23,7 +24,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.presenters import kinds
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control, LazyBroker, open_control
-from flowctl.services.monitoring import status
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import networks, renamed_queues, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
@@ -31,7 +32,6 @@ from flowctl.state.calls.outbox import outbox_rows
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
-from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from tests import stores
 from tests.earlier_delays import delay_in_broker

@@ -40,10 +40,10 @@ from flowctl.services.calls.replies import PendingCall, Requester, to_pending_ca
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import backlog, queues
 from flowctl.state.store import Store
-from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import unrun_calls
 from tests import stores
 from tests.accounts import Team

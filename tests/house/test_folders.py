@@ -1,6 +1,7 @@
 """Folders of the source: their docstrings, and the contracts that order them."""
 
 import ast
+import re
 import tomllib
 from pathlib import Path
 
@@ -24,13 +25,16 @@ def test_every_folder_has_a_docstring() -> None:
 def test_every_folder_has_a_place_in_an_import_contract() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     ordered = {
-        f"{container}.{module.strip()}"
+        f"{container}.{module.strip(' ()')}"
         for contract in project["tool"]["importlinter"]["contracts"]
         for container in contract.get("containers", ())
         for layer in contract["layers"]
         for module in layer.split("|")
     }
-    assert [name(f) for f in PACKAGES if f.parent != ROOT and name(f) not in ordered] == []
+    folders = [name(folder) for folder in PACKAGES if folder.parent != ROOT]
+    patterns = [re.escape(place).replace(r"\*", r"\w+") for place in ordered]
+    is_ordered = re.compile("|".join(patterns)).fullmatch
+    assert [folder for folder in folders if not is_ordered(folder)] == []
 
 
 def test_the_architecture_page_lists_every_folder() -> None:

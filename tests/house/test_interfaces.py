@@ -9,7 +9,15 @@ import pytest
 from flowctl.services.control import Control
 
 PACKAGE = Path(__file__).parents[2] / "flowctl"
-INTERFACES = ("cli", "tui", "api", "client", "presenters")
+ROLES = ("commands", "views", "routes", "pages")
+INTERFACES = (
+    "cli",
+    "tui",
+    "api",
+    "client",
+    "presenters",
+    *(f"features/*/{role}" for role in ROLES),
+)
 FORBIDDEN = {"broker"} | {
     name for name, kind in Control.__annotations__.items() if re.search("Store|Broker", kind)
 }
@@ -28,7 +36,7 @@ def direct_uses(source: str) -> list[str]:
 
 @pytest.mark.parametrize("interface", INTERFACES)
 def test_interface_uses_neither_store_nor_broker(interface: str) -> None:
-    files = sorted((PACKAGE / interface).rglob("*.py"))
+    files = sorted(PACKAGE.glob(f"{interface}/**/*.py"))
     assert files
     assert [f"{file}: {use}" for file in files for use in direct_uses(file.read_text())] == []
 

@@ -22,8 +22,13 @@ ALLOWED = {
 }
 SOURCES = {
     ".".join(file.relative_to(ROOT).with_suffix("").parts): file.read_text()
-    for package in ("cli", "tui")  # import rules keep the libraries out of the others
-    for file in sorted((ROOT / "flowctl" / package).rglob("*.py"))
+    for package in (
+        "cli",
+        "tui",
+        "features/*/commands",
+        "features/*/views",
+    )  # import rules keep the libraries out of the others
+    for file in sorted((ROOT / "flowctl").glob(f"{package}/**/*.py"))
 }
 
 

@@ -11,17 +11,17 @@ import pytest
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.jobs.alerts import AlertMonitor
+from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
+from flowctl.features.monitoring.services import doctor, overview, status
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls, canvases, publishing
 from flowctl.services.control import Control, open_control
-from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import alerts, overview, status
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from schedulerd.flow_cache import FlowCache
-from schedulerd.monitoring.alerts import AlertMonitor
-from schedulerd.monitoring.event_adaptors import Adaptors
-from schedulerd.snapshot import SnapshotReader
 from tests import stores
 from tests.command import Command
 from tests.inbox import TIMEOUT, until

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import Settings, load
-from flowctl.services.maintenance import certificates
+from flowctl.features.monitoring.services import certificates
 from tests.cluster import until
 from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port

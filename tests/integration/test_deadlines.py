@@ -15,8 +15,8 @@ import pytest
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
+from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import status
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
 from tests.servers.postgres import PostgresServer

@@ -22,12 +22,12 @@ from agentd.worker.intake.consumer import CALLS, Consumer
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
+from flowctl.features.monitoring.services import checks
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import LEADER_QUEUE
 from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import checks
 from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.fleet_health import AgentMonitor
 from schedulerd.policy import Policy

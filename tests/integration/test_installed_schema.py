@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.hosts import installed_schema
-from flowctl.services.hosts.ssh import Shell
+from flowctl.features.hosts.services import installed_schema
+from flowctl.features.hosts.services.ssh import Shell
 from flowctl.state import schema
 from tests.previous_release import ROOT
 

@@ -17,11 +17,11 @@ from msgspec import structs
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.config.settings import load
 from flowctl.errors import Conflict, Denied, Refused
+from flowctl.features.hosts.services.host_install import HostOutcome
+from flowctl.features.hosts.services.host_passwords import READY, PasswordChange
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import accounts
 from flowctl.services.control import Control, open_control
-from flowctl.services.hosts.host_install import HostOutcome
-from flowctl.services.hosts.host_passwords import READY, PasswordChange
 from flowctl.services.maintenance import database
 from flowctl.services.networks import renaming
 from flowctl.state.accounts import account_roles

@@ -11,13 +11,13 @@ from typing import Any
 import psycopg2
 import pytest
 
+from flowctl.features.reports.services.opened_reports import StoppedClock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.maintenance.opened_reports import StoppedClock
 from flowctl.state.calls import commit
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
 from flowctl.state.db.database import Database

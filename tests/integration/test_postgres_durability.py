@@ -10,8 +10,8 @@ import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
 from flowctl.config.settings import load
+from flowctl.features.monitoring.services import doctor
 from flowctl.services.control import open_control
-from flowctl.services.maintenance import doctor
 
 
 def losses(home: Path, url: str) -> list[str]:

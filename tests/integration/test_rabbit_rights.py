@@ -11,10 +11,10 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied
+from flowctl.features.monitoring.services import doctor
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import new_id
 from flowctl.services.control import open_control
-from flowctl.services.maintenance import doctor
 from tests import stores
 from tests.inbox import Inbox, outgoing, until, until_ready
 from tests.servers.rabbitmq import RabbitServer

@@ -47,8 +47,8 @@ SENDS = {
 }
 MOST_MODULES = 190
 UNUSED_FOLDERS = re.compile(
-    r"flowctl\.(authoring|cli|extensions|planning|recipe|render)\."
-    r"|flowctl\.services\.(cluster|hosts|local|monitoring|queues|sources)\."
+    r"flowctl\.(authoring|cli|extensions|features|planning|recipe|render)\."
+    r"|flowctl\.services\.(cluster|daemons|local|queues|sources|waits)\."
 )
 UNUSED_LIBRARIES = {"agentd", "cronsim", "jsonschema_rs", "psutil", "rich", "textual", "typer"}
 PRINT_MODULES = """

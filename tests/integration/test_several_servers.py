@@ -15,8 +15,8 @@ from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.config.settings import load, redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, StateUnavailable
+from flowctl.features.hosts.services.host_install import is_local
 from flowctl.model.ids import new_id
-from flowctl.services.hosts.host_install import is_local
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store

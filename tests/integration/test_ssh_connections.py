@@ -13,10 +13,10 @@ import psutil
 import pytest
 
 from flowctl.errors import Denied, TimedOut, Unavailable
-from flowctl.services.hosts import host_install, ssh
-from flowctl.services.hosts.addresses import HostAddress
-from flowctl.services.hosts.host_install import HostOutcome
-from flowctl.services.hosts.ssh import reach
+from flowctl.features.hosts.services import host_install, ssh
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import HostOutcome
+from flowctl.features.hosts.services.ssh import reach
 from tests.cluster import TIMEOUT, until
 from tests.needs import need
 from tests.servers import sshd

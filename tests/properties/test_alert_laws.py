@@ -5,13 +5,13 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.model.cluster.alerts import Rule
-from flowctl.planning.alerts import (
+from flowctl.features.alerts.rules.alerts import (
     Key,
     exceeds_limit,
     is_cleared,
     judge,
 )
+from flowctl.model.cluster.alerts import Rule
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 
 RULE = Rule(name="deep", kind="queue", metric="ready", above=100, clear=50, hold=10, quiet=20)

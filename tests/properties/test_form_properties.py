@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hypothesis import HealthCheck, given, settings
 
+from flowctl.features.editor.rules.form import fields, set_text, with_settings
+from flowctl.features.editor.rules.form_document import Path
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.editing.form import fields, set_text, with_settings
-from flowctl.recipe.editing.form_document import Path
 from tests.properties.test_recipe_roundtrip import networks
 
 

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flowctl.graph.labels import Level
-from flowctl.graph.layout import LayoutMetrics, Orient, lay_out, skeletons
-from flowctl.graph.picture import PictureOptions, draw
+from flowctl.features.graph.drawing.labels import Level
+from flowctl.features.graph.drawing.layout import LayoutMetrics, Orient, lay_out, skeletons
+from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from tests.drawings import graph, overlay, read
 
 NAMES = [f"{word}{'_x' * (n % 4)}" for n, word in enumerate("abcdefghijklmno")]

@@ -6,12 +6,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flowctl.graph.cursor import Item
-from flowctl.graph.layout import Box
-from flowctl.graph.picture import PictureOptions, draw
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.drawing.layout import Box
+from flowctl.features.graph.drawing.picture import PictureOptions, draw
+from flowctl.features.graph.views.graph_rendering import Scene, compose
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.graph.graph_rendering import Scene, compose
 from tests.drawings import graph, overlay
 
 NAMES = "abcdefgh"

@@ -13,7 +13,7 @@ from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ACTIVE
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
+from flowctl.services.waits import waits
 from tests.cluster import TIMEOUT, Cluster
 from tests.simulation import course, local
 from tests.simulation.course import Outcome

@@ -17,7 +17,7 @@ from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.naming import DEAD
 from flowctl.services.local import run_recipe
-from flowctl.services.monitoring import waits
+from flowctl.services.waits import waits
 from tests.simulation import course, functions, refusals
 from tests.simulation.course import Outcome
 from tests.simulation.graph import FAR, HOME, Flow

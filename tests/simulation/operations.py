@@ -10,6 +10,7 @@ from random import Random
 from typing import Protocol
 
 from flowctl.errors import RecipeError, Refused
+from flowctl.features.backup.services import backups
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.cluster.retention import Age
@@ -19,7 +20,6 @@ from flowctl.model.states import CallStatus, Desired
 from flowctl.services import deletions
 from flowctl.services.cluster import processors, socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.maintenance import backups
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention

@@ -17,9 +17,9 @@ from flowctl.model.calls.waits import Wait
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
 from flowctl.services.control import Control
-from flowctl.services.monitoring import joins
 from flowctl.services.networks import embedded_recipes, recipes, sockets
 from flowctl.services.records import tags
+from flowctl.services.waits import joins
 from tests.simulation import values
 from tests.simulation.functions import Attempt, Ledger
 from tests.simulation.graph import HOME, Flow, Send

@@ -2,10 +2,10 @@
 
 import pytest
 
+from flowctl.features.monitoring.views.outline import Outline
+from flowctl.features.monitoring.views.overview import OverviewView
 from flowctl.model.states import AgentStatus
 from flowctl.tui.core.textview import TextView
-from flowctl.tui.views.outline import Outline
-from flowctl.tui.views.overview import OverviewView
 from tests import sample_cluster, stores
 from tests.screen import Home, Screen
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.tui.views.overview import OverviewView
+from flowctl.features.monitoring.views.overview import OverviewView
 from tests.screen import Screen, home
 
 

@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from textual.message import Message
 from textual.message_pump import MessagePump
 
-from flowctl import tui
+from flowctl import features, tui
 
-for module in pkgutil.walk_packages(tui.__path__, "flowctl.tui."):
-    importlib.import_module(module.name)
+for package in (tui, features):
+    for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
+        importlib.import_module(module.name)
 
 
 def subclasses(base: type) -> Iterator[type]:

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from flowctl.features.graph.views.graph import Graph
 from flowctl.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
 from flowctl.tui.core import keymap
@@ -11,7 +12,6 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from flowctl.tui.views.graph import Graph
 from tests.screen import Home, Screen
 
 REGISTRY = registry()

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from flowctl.graph.cursor import Item
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.views.graph import Graph
 from flowctl.model.cluster.access import Role, Token
 from flowctl.render.basics.lines import line
 from flowctl.services.cluster import processors
@@ -16,7 +17,6 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.views.graph import Graph
 from tests import screen
 from tests.editors import confirm_draft, save_in_editor
 from tests.screen import Home, Screen

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.graph.cursor import Item
+from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.naming import plug_name
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view

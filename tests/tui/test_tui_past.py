@@ -10,7 +10,7 @@ from flowctl.services import operations
 from flowctl.services.cluster import processors
 from flowctl.text.formatting import clock_time
 from tests.screen import Home, Screen
-from tests.tui.test_tui_graph import open_graph
+from tests.tui.features.graph.test_tui_graph import open_graph
 
 
 def deleted_an_hour_ago(home: Home) -> None:

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from flowctl.graph.cursor import Item
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.views.graph import Graph
 from flowctl.model.networks.flow import NetworkSpec, SourceKind
 from flowctl.services.networks import recipes
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.views.graph import Graph
 from tests.editors import confirm_draft
 from tests.screen import Home, Screen, shop
 from tests.stores import outgoing

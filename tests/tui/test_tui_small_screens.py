@@ -6,9 +6,17 @@ from itertools import pairwise
 
 import pytest
 
-from flowctl.graph.cursor import Item
-from flowctl.graph.layout import Box
-from flowctl.graph.live import Overlay
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.drawing.layout import Box
+from flowctl.features.graph.views.graph_rendering import Scene, compose
+from flowctl.features.graph.views.graph_zoom import (
+    GraphRequest,
+    RenderedGraph,
+    Zoom,
+    rows_needed,
+    sketch,
+)
+from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.model.networks.flow import (
     NetworkSpec,
     PlugSpec,
@@ -20,8 +28,6 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.topology import topology_of
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.graph.graph_rendering import Scene, compose
-from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom, rows_needed, sketch
 from tests.screen import Home, Screen, shop
 from tests.stores import NOON
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.graph.cursor import Item
+from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.calls import calls
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import Misconfigured
-from flowctl.planning.alert_rules import DEFAULTS, rules_of
+from flowctl.features.alerts.rules.alert_rules import DEFAULTS, rules_of
+from flowctl.features.alerts.services.alert_channels import open_channel
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands import user_config
 from flowctl.tui.core.actions import Group
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from schedulerd.monitoring.alert_channels import open_channel
 from tests.screen import Home, Screen
 
 

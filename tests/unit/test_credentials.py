@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
-from flowctl.services.hosts import systemd_units
+from flowctl.features.hosts.services import systemd_units
 from tests.systemd import complaints
 
 URLS = {"state": "postgresql://me@db/flowctl", "broker": "amqp://me:secret@mq/"}

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import Denied, Misconfigured
-from flowctl.services.hosts import host_launcher
+from flowctl.features.hosts.services import host_launcher
 
 URLS = {"state": "postgresql://me:secret@db/x", "broker": "amqp://me:secret@mq/x"}
 

@@ -12,10 +12,10 @@ from flowctl.config import encryption
 from flowctl.config.credentials import STORE
 from flowctl.config.settings import load
 from flowctl.errors import Misconfigured
+from flowctl.features.hosts.rules import host_install
+from flowctl.features.hosts.services import host_daemons, systemd_units
 from flowctl.model.networks.secret import Secret
-from flowctl.planning import host_install
 from flowctl.services.access import secret_keys
-from flowctl.services.hosts import host_daemons, systemd_units
 
 
 def test_the_keys_are_beside_the_database_by_default(tmp_path: Path) -> None:

@@ -26,7 +26,7 @@ from flowctl.model.synonyms import option
 from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
-from flowctl.services.hosts import local_daemons, orphaned_workers
+from flowctl.services.daemons import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural

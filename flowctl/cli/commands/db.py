@@ -18,9 +18,10 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.settings import redact
 from flowctl.errors import InvalidInput
+from flowctl.features.hosts.services import addresses
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.control import Control, open_control
-from flowctl.services.hosts import distribution
+from flowctl.services.daemons import distribution
 from flowctl.services.maintenance import database, missing_credentials
 from flowctl.text import texts
 from flowctl.text.formatting import plural
@@ -55,6 +56,7 @@ def migrate(ctx: typer.Context) -> None:
         if 0 < found < required:
             print_message(session.flags, database.CLIENTS_FIRST)
         done = database.migrate(control)
+        addresses.known_addresses(control)  # shares those that an earlier release listed only here
     message = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
     _show_result(session.flags, message, {"migrated": done})
     for other in distribution.conflicting_distributions():

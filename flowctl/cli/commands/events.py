@@ -33,9 +33,9 @@ from flowctl.render.calls.call_tables import events as events_view
 from flowctl.render.cluster.stream import line
 from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events as service
-from flowctl.services.monitoring import stream
-from flowctl.services.monitoring.stream import EventFilter
+from flowctl.services.records import events as service
+from flowctl.services.records import stream
+from flowctl.services.records.stream import EventFilter
 
 events_app = command_app()
 listen_app = command_app()

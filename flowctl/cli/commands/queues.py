@@ -29,10 +29,10 @@ from flowctl.render.calls.call_tables import messages
 from flowctl.render.networks.flow_tables import queues as queue_table
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages
 from flowctl.services.queues import queues
 from flowctl.services.queues import trash as bins
 from flowctl.services.queues.cancelled_runs import describe_left_out
+from flowctl.services.waits import blocked_messages
 from flowctl.text.formatting import plural
 
 app = command_app(group=True)

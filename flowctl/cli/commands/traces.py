@@ -26,8 +26,8 @@ from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.services.calls import queued, replays
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
 from flowctl.services.records import call_selectors, tags
+from flowctl.services.waits import waits
 
 app = command_app()
 

@@ -236,7 +236,7 @@ def _remote_token(control: Control) -> Token | None:
 
 
 def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse: bool) -> None:
-    from flowctl.services.maintenance import opened_reports
+    from flowctl.features.reports.services import opened_reports
 
     with opened_reports.open_report(session.settings, file) as report:
         for part in report.about.missing:

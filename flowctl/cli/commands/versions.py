@@ -102,7 +102,7 @@ def restore(
     session = session_of(ctx)
     limit = seconds(timeout)
     if _is_backup(version):  # the earlier form of `recover`
-        from flowctl.cli.commands.backup import recover
+        from flowctl.features.backup.commands.backup import recover
 
         if comment or wait or timeout:
             raise InvalidInput("a backup takes only --dry-run, --replace and -y")

@@ -65,23 +65,11 @@ def complete_context(incomplete: str) -> list[str]:
         return []
 
 
-def complete_host(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Complete the name of a host with a flowctl installation, or of a group of hosts."""
-    from flowctl.services.hosts.addresses import known_addresses
-    from flowctl.services.hosts.host_groups import read_groups
-
-    def names(control: Control) -> list[str]:
-        groups = [f"@{group}" for group in read_groups(control.settings)]
-        return [*(address.name for address in known_addresses(control)), *groups]
-
-    return [name for name in _read(ctx, names) if name.startswith(incomplete)]
-
-
 def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of an account."""
     from flowctl.services.access import accounts
 
-    found = _read(
+    found = read_names(
         ctx, lambda control: [account.name for account in accounts.list_accounts(control)]
     )
     return [name for name in found if name.startswith(incomplete)]
@@ -90,10 +78,11 @@ def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
 def _names(ctx: typer.Context, kind: str) -> list[str]:
     from flowctl.presenters.kinds import names
 
-    return _read(ctx, lambda control: names(control, kind))
+    return read_names(ctx, lambda control: names(control, kind))
 
 
-def _read(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str]:
+def read_names(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str]:
+    """Return the names that a function reads from the cluster; none if that fails."""
     from flowctl.config.settings import load
     from flowctl.services.control import open_control
 

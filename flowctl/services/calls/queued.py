@@ -30,10 +30,10 @@ from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events, waits
 from flowctl.services.queues import backlog, queues, stored_calls, trash
-from flowctl.services.records import tags
+from flowctl.services.records import events, tags
 from flowctl.services.waiting import ConditionState
+from flowctl.services.waits import waits
 from flowctl.text.formatting import clock_time, plural
 
 _SEARCHES = (1.0, 2.5)

@@ -25,7 +25,7 @@ from flowctl.services.access import contexts
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
-from flowctl.services.hosts import local_daemons
+from flowctl.services.daemons import local_daemons
 from flowctl.services.local import run_recipe
 from flowctl.services.local.dev_webhooks import WebhookServer
 from flowctl.services.local.fresh_recipes import RecipeReader, explain

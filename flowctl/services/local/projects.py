@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.snapshots import MAX_FILES
-from flowctl.services.hosts import distribution
+from flowctl.services.daemons import distribution
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipes import source_text
 from flowctl.services.sources.project_files import file_statuses

@@ -32,8 +32,8 @@ from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
-from flowctl.services.hosts import local_daemons
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.services.daemons import local_daemons
+from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import queues, stored_calls
 from flowctl.system.files import open_atomically

@@ -27,10 +27,10 @@ from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.local.local import Capture
-from flowctl.services.monitoring import events
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.queues import queues
+from flowctl.services.records import events
 from flowctl.services.values.payloads import self_contained
 
 TIME_LIMIT = 60.0

@@ -46,12 +46,8 @@ def schema_versions(control: Control) -> tuple[int, int]:
 
 def migrate(control: Control) -> list[str]:
     """Migrate the schema to the version of this program; return the applied migrations."""
-    from flowctl.services.hosts import addresses
-
     control.may_write()
-    applied = list(control.store.migrate())
-    addresses.known_addresses(control)  # shares those that an earlier release listed only here
-    return applied
+    return list(control.store.migrate())
 
 
 def check(control: Control) -> str:

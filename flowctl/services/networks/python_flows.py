@@ -25,7 +25,7 @@ from flowctl.portable.django import loading as django
 from flowctl.portable.tasks import sending
 from flowctl.portable.tasks.app import App
 from flowctl.services.control import Control
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace

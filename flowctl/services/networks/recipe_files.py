@@ -16,7 +16,7 @@ from flowctl.portable.formats import charsets
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewrite_recipe
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.system.files import open_atomically
 from flowctl.text import texts

@@ -34,7 +34,7 @@ from flowctl.services import change_log
 from flowctl.services.access import former_rights
 from flowctl.services.cluster import extensions
 from flowctl.services.control import Control
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import (
     affected,
     comments,

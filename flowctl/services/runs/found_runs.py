@@ -21,10 +21,10 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued, run_progress
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, stored_calls
 from flowctl.services.records import tags
+from flowctl.services.waits import waits
 from flowctl.text.formatting import clock_time
 
 ROWS = 20

@@ -8,8 +8,6 @@ from functools import partial
 from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.monitoring import flow_graphs
-from flowctl.services.networks import networks
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.clipboard import for_terminal, hand_over, keep, native
 from flowctl.tui.commands.helping import help_lines
@@ -40,7 +38,7 @@ class Navigation:
     """Opens views and remembers how they were left."""
 
     def __init__(self, screen: NavigationScreen, action_runner: ActionRunner) -> None:
-        self._screen, self._action_runner = screen, action_runner
+        self.screen, self._action_runner = screen, action_runner
         self._read: dict[tuple[ViewPlace, str], FeedReading] = {}
         """The data of the last views, shown at once when the user returns."""
         self._network = ""
@@ -50,7 +48,7 @@ class Navigation:
 
     def go(self, place: ViewPlace, *, inside: bool = False) -> None:
         """Open a view."""
-        screen = self._screen
+        screen = self.screen
         if place.view not in screen.cockpit.views:
             screen.show_message(f'unknown view "{place.view}"', Tone.WARN)
             return
@@ -59,16 +57,16 @@ class Navigation:
 
     def show(self, stop: Stop) -> None:
         """Show a view as it was left."""
-        view = self._screen.cockpit.views[stop.place.view](stop.place)
+        view = self.screen.cockpit.views[stop.place.view](stop.place)
         view.recall(stop.memory)
-        self._network = self._screen.network
+        self._network = self.screen.network
         if view.lasting:
-            view.reading = self._read.get((stop.place, self._screen.network), view.reading)
-        self._screen.mount_view(view)
+            view.reading = self._read.get((stop.place, self.screen.network), view.reading)
+        self.screen.mount_view(view)
 
     def _leave(self) -> None:
         """Remember the state of the present view, and the data of the last few."""
-        screen = self._screen
+        screen = self.screen
         screen.history.here.memory = screen.view.memory()
         if screen.view.lasting and screen.view.reading.error is None:
             self._read.pop(key := (screen.view.place, self._network), None)
@@ -81,7 +79,7 @@ class Navigation:
         self._read.clear()
 
     def _jump(self, step: Callable[[], Stop | None], none: str) -> None:
-        screen = self._screen
+        screen = self.screen
         self._leave()
         stop = step()
         if stop is None:
@@ -91,26 +89,26 @@ class Navigation:
 
     def do_history(self, step: int) -> None:
         """Go back or forward in the history."""
-        self._jump(lambda: self._screen.history.step(step), "no more views in the history")
+        self._jump(lambda: self.screen.history.step(step), "no more views in the history")
 
     def do_last(self) -> None:
         """Return to the previous view."""
-        self._jump(self._screen.history.last, "no previous view")
+        self._jump(self.screen.history.last, "no previous view")
 
     def do_view(self, word: str) -> None:
         """Open a view; a view of a single network shows that of the selected object."""
-        views, target = self._screen.cockpit.views, self._screen.view.target()
+        views, target = self.screen.cockpit.views, self.screen.view.target()
         if target is None or word not in views or not views[word].one_network:
             self.go(ViewPlace(word))
             return
         network = target.name if target.kind == "network" else target.network
-        known = target.kind in ("processor", "plug") and not self._screen.view.one_network
+        known = target.kind in ("processor", "plug") and not self.screen.view.one_network
         about = Target("network", network) if network else None
         self.go(ViewPlace(word, about, target.name if known else ""))
 
     def do_enter(self) -> None:
         """Apply staged changes, or open the object under the cursor."""
-        screen, target = self._screen, self._screen.view.target()
+        screen, target = self.screen, self.screen.view.target()
         if screen.stage:
             self._action_runner.apply_staged()
         elif target is not None:
@@ -120,47 +118,28 @@ class Navigation:
 
     def do_open(self, word: str) -> None:
         """Open a view about the object under the cursor."""
-        target = self._screen.view.target()
+        target = self.screen.view.target()
         if target is None:
-            self._screen.show_message("nothing is selected", Tone.WARN)
+            self.screen.show_message("nothing is selected", Tone.WARN)
         else:
             self.go(ViewPlace(word, _bare(target)), inside=True)
 
-    def do_limit(self) -> None:
-        """Show the bottleneck of the selected object's network in its graph."""
-        screen, target = self._screen, self._screen.view.target()
-        if target is None:
-            return
-        network = target.name if target.kind == "network" else target.network
-
-        def find(control: Control) -> None:
-            limit = flow_graphs.measure(control, networks.topology(control, network)).limit
-            if limit is None:
-                screen.report(f"no bottleneck in {network}: all processors keep up", Tone.GOOD)
-                return
-            place = ViewPlace("graph", Target("network", network), limit.processor)
-            screen.call_later(self.go, place)
-
-        screen.threads.submit(find, lambda error: screen.report(error.message, Tone.BAD))
-
     def do_former(self) -> None:
         """Open the logs at the end of the previous worker."""
-        target = self._screen.view.target()
+        target = self.screen.view.target()
         if target is not None:
             self.go(ViewPlace("logs", _bare(target), FORMER_LIFE), inside=True)
 
     def do_escape(self) -> None:
         """Discard staged changes, the filter or the marks; else go to the parent or the previous view."""
-        if self._screen.stage:
-            self._screen.stage.take()
-            self._screen.view.staged_changed()
-            self._screen.repaint_bars()
-        elif not self._screen.view.clear() and not self.out(1):
-            cockpit = self._screen.cockpit
+        if self.screen.stage:
+            self.screen.stage.take()
+            self.screen.view.staged_changed()
+            self.screen.repaint_bars()
+        elif not self.screen.view.clear() and not self.out(1):
+            cockpit = self.screen.cockpit
             key = cockpit.keymap.key_label(cockpit.registry["quit"]) or ":quit"
-            self._jump(
-                lambda: self._screen.history.step(-1), f"this is the first view; {key} quits"
-            )
+            self._jump(lambda: self.screen.history.step(-1), f"this is the first view; {key} quits")
 
     def do_quit(self) -> None:
         """Go to the parent view; at the top, quit after a confirmation."""
@@ -169,7 +148,7 @@ class Navigation:
 
     def out(self, steps: int) -> bool:
         """Go up some levels; return whether there were any."""
-        screen = self._screen
+        screen = self.screen
         self._leave()
         stops = [stop for _ in range(steps) if (stop := screen.history.out())]
         if stops:
@@ -183,12 +162,12 @@ class Navigation:
 
         A filter is continued, and a search begins with an empty text.
         """
-        view = self._screen.view
+        view = self.screen.view
         before = "" if view.scopes & _SEARCHED else view.search_start()
         hint = (
             "text  !not  ~fuzzy  key=value  ready>10" if "list" in view.scopes else "text or regex"
         )
-        self._screen.open_prompt(
+        self.screen.open_prompt(
             Question(
                 sign="/",
                 done=view.search,
@@ -201,12 +180,12 @@ class Navigation:
 
     def move(self, cluster: str) -> None:
         """Connect to another cluster and show its overview."""
-        self._screen.run_command(f"ctx {cluster}")
+        self.screen.run_command(f"ctx {cluster}")
         self.go(ViewPlace("overview"))
 
     def set_network(self, name: str) -> None:
         """Show only this network; an empty name means all. A view of another network is left."""
-        screen = self._screen
+        screen = self.screen
         screen.network, about = name, screen.view.place.about
         shown = about and (about.name if about.kind == "network" else about.network)
         if not name or not shown or shown == name:
@@ -219,7 +198,7 @@ class Navigation:
 
     def do_leave(self) -> None:
         """Quit after a confirmation."""
-        screen = self._screen
+        screen = self.screen
         question = [line(f"Quit the cockpit? {screen.cockpit.after_quitting.capitalize()}.")]
         if staged := screen.stage.all():
             chips = ", ".join(f"{change.target.address} {change.text}" for change in staged)
@@ -232,14 +211,14 @@ class Navigation:
 
     def do_end(self) -> None:
         """Quit; ask for confirmation if changes are staged or pending."""
-        if self._screen.stage or self._action_runner.pending_changes.all:
+        if self.screen.stage or self._action_runner.pending_changes.all:
             self.do_leave()
         else:
-            self._screen.app.exit()
+            self.screen.app.exit()
 
     def do_help(self) -> None:
         """Show the active keys."""
-        screen = self._screen
+        screen = self.screen
         lines = help_lines(
             screen.active(), screen.cockpit.keymap, screen.view, readonly=screen.cockpit.readonly
         )
@@ -248,8 +227,8 @@ class Navigation:
 
     def do_messages(self) -> None:
         """Show all messages, the newest last."""
-        shown = messages.lines(self._screen.notices)
-        self._screen.open_panel(
+        shown = messages.lines(self.screen.notices)
+        self.screen.open_panel(
             TextSheet("Messages", shown, "$ equivalent shell command   / search", end=True)
         )
 
@@ -257,34 +236,34 @@ class Navigation:
 
     def copy(self, text: str, what: str = "") -> None:
         """Copy a text to the clipboard and to a file, as not every terminal supports copying."""
-        cockpit = self._screen.cockpit
-        self._screen.app.copy_to_clipboard(for_terminal(text))
+        cockpit = self.screen.cockpit
+        self.screen.app.copy_to_clipboard(for_terminal(text))
         shown = what or text.splitlines()[0]
         if cockpit.is_remote:
-            self._screen.show_message(f"copied: {shown}", Tone.GOOD)
+            self.screen.show_message(f"copied: {shown}", Tone.GOOD)
             return
         for words in native(cockpit.environ):
-            self._screen.threads.submit(partial(_hand_over, words, text))
+            self.screen.threads.submit(partial(_hand_over, words, text))
         try:
             file = keep(cockpit.settings.paths.cache, text)
         except OSError as error:
-            self._screen.show_message(
+            self.screen.show_message(
                 f"copied, but not saved to a file: {error.strerror}", Tone.WARN
             )
         else:
-            self._screen.show_message(f"copied: {shown}   (also in {file})", Tone.GOOD)
+            self.screen.show_message(f"copied: {shown}   (also in {file})", Tone.GOOD)
 
     def do_copy_command(self) -> None:
         """Copy the equivalent command."""
-        command = self._screen.view.command()
+        command = self.screen.view.command()
         if command:
-            self.copy(self._screen.in_shell(command))
+            self.copy(self.screen.in_shell(command))
         else:
-            self._screen.show_message("no single command shows this view")
+            self.screen.show_message("no single command shows this view")
 
     def do_copy_name(self) -> None:
         """Copy the names of the selection."""
-        names = [target.address for target in self._screen.view.targets()]
+        names = [target.address for target in self.screen.view.targets()]
         if names:
             self.copy("\n".join(names))
 

@@ -2,33 +2,33 @@
 
 from __future__ import annotations
 
+from flowctl.features.alerts.views.alerts import Alerts
+from flowctl.features.editor.views.library import LibraryView
+from flowctl.features.graph.views.graph import Graph
+from flowctl.features.graph.views.past import Past
+from flowctl.features.graph.views.path import Path
+from flowctl.features.monitoring.views.clusters import Clusters
+from flowctl.features.monitoring.views.flows import Networks
+from flowctl.features.monitoring.views.hosts import HostsView
+from flowctl.features.monitoring.views.monitor import Monitor
+from flowctl.features.monitoring.views.overview import OverviewView
+from flowctl.features.monitoring.views.queues import Queues
+from flowctl.features.monitoring.views.stats import Stats
+from flowctl.features.monitoring.views.tasks import Tasks
+from flowctl.features.monitoring.views.tree import Tree, Users
 from flowctl.tui.core.view import View
-from flowctl.tui.views.alerts import Alerts
 from flowctl.tui.views.approvals import Approvals
 from flowctl.tui.views.calls import CallsView, CallView
-from flowctl.tui.views.clusters import Clusters
 from flowctl.tui.views.details import CommandOutput, Describe, Yaml
 from flowctl.tui.views.errors import Failures
 from flowctl.tui.views.events import Events, History
-from flowctl.tui.views.flows import Networks
-from flowctl.tui.views.graph import Graph
-from flowctl.tui.views.hosts import HostsView
-from flowctl.tui.views.library import LibraryView
 from flowctl.tui.views.lists import LISTED
 from flowctl.tui.views.logs import Logs
-from flowctl.tui.views.monitor import Monitor
-from flowctl.tui.views.overview import OverviewView
-from flowctl.tui.views.past import Past
-from flowctl.tui.views.path import Path
 from flowctl.tui.views.processors import Processors
 from flowctl.tui.views.queued import Messages, MessageView
-from flowctl.tui.views.queues import Queues
 from flowctl.tui.views.runs import FoundRuns, Runs, Trace
 from flowctl.tui.views.schedules import Schedules
 from flowctl.tui.views.source import SourceView
-from flowctl.tui.views.stats import Stats
-from flowctl.tui.views.tasks import Tasks
-from flowctl.tui.views.tree import Tree, Users
 from flowctl.tui.views.versions import Rollouts, Versions
 from flowctl.tui.views.workers import Workers
 

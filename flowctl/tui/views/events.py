@@ -15,8 +15,8 @@ from flowctl.render.cluster.event_feed import feed
 from flowctl.render.networks.history import history
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events
 from flowctl.services.networks import undo
+from flowctl.services.records import events
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView

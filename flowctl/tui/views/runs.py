@@ -21,9 +21,9 @@ from flowctl.render.calls.found_runs import found_runs
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
 from flowctl.services.records import tags
 from flowctl.services.runs import found_runs as search
+from flowctl.services.waits import waits
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read

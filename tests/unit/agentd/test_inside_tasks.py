@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
-from schedulerd.monitoring.otlp import span_of
+from flowctl.features.monitoring.jobs.otlp import span_of
 from tests.executors import Bench, printed_text
 from tests.inbox import TIMEOUT
 

@@ -26,7 +26,7 @@ def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:
 PUBLIC = {
     path: command
     for name, place in COMMANDS.items()
-    if place.module != "flowctl.cli.commands.resident"
+    if place.module != "flowctl.features.hosts.commands.resident"
     for path, command in commands(load(place, name), name)
 }
 """All commands except those that only `flowctl host` runs."""

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import load
+from flowctl.features.graph.views import trial_notes
 from flowctl.model.calls.call_queries import RunCount
 from flowctl.model.calls.messages import OMITTED, Failure, Message, Outgoing
 from flowctl.model.calls.tags import Match, RunStatus
@@ -20,7 +21,6 @@ from flowctl.render.calls import paths
 from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import found_runs as search
-from flowctl.tui.graph import trial_notes
 from tests.command import Command
 from tests.stores import NOON, finished_commit
 

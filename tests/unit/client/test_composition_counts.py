@@ -5,6 +5,7 @@ import pytest
 from flowctl import CallFailed, parallel
 from flowctl.authoring.type_checks import type_warnings
 from flowctl.errors import InvalidArguments, InvalidInput, Refused
+from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.relays import steps_in
 from flowctl.model.calls.tags import RunStatus
@@ -13,7 +14,6 @@ from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, failures, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.local import trials
-from flowctl.services.monitoring import flow_graphs
 from flowctl.services.networks import networks
 from flowctl.services.records import call_selectors
 from flowctl.services.runs import found_runs, replay_plans

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl import App, Context
 from flowctl.client.local_flow import LocalFlow
-from flowctl.services.monitoring import joins
+from flowctl.services.waits import joins
 
 app = App("listed")
 

@@ -20,15 +20,15 @@ from flowctl import (
 )
 from flowctl.client.values import arguments
 from flowctl.errors import Refused
+from flowctl.features.monitoring.jobs.send_learner import SendLearner
+from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.calls.run_progress import RunProgress, missing_calls
-from flowctl.services.monitoring import flow_graphs
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
-from schedulerd.monitoring.send_learner import SendLearner
 from tests.composing_app import SOURCE
 
 

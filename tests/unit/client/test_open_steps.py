@@ -11,10 +11,10 @@ from flowctl.model.states import Desired
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.cluster import socket_pauses
-from flowctl.services.monitoring import waits
 from flowctl.services.networks import network_edits
 from flowctl.services.queues import queues, unrun_calls
 from flowctl.services.runs import found_runs, removed_failures
+from flowctl.services.waits import waits
 from tests.unit.client.test_local_compositions import ledger, shop
 
 __all__ = ["shop"]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from flowctl.features.editor.rules.connections import add_plug
 from flowctl.model.networks.flow import Join, JoinMode, NetworkSpec, PlugSpec
-from flowctl.recipe.editing.connections import add_plug
 from flowctl.recipe.load.arguments import unfed_arguments
 from flowctl.recipe.load.parse import parse
 

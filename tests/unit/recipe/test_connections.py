@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.errors import RecipeError
+from flowctl.features.editor.rules.connections import possible_plugs
 from flowctl.model.networks.flow import NetworkSpec, OnFailure, PlugKind, PlugSpec
-from flowctl.recipe.editing.connections import possible_plugs
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.load.validate import validate
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from flowctl.recipe.editing.plug_ends import PlugEnds
+from flowctl.features.editor.rules.plug_ends import PlugEnds
+from flowctl.features.monitoring.rules.folded_graphs import shown_names
 from flowctl.recipe.load.embedding import expand_networks
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.services.monitoring.folded_graphs import shown_names
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"
 BILLING = parse(f"""\

@@ -7,11 +7,11 @@ from itertools import product
 import pytest
 from msgspec import structs
 
+from flowctl.features.editor.rules.connections import add_plug, possible_plugs
+from flowctl.features.editor.rules.plug_ends import PlugEnds
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.editing.connections import add_plug, possible_plugs
 from flowctl.recipe.editing.draft import begin, rebase, record_edit, undo_edit
 from flowctl.recipe.editing.draft_edits import with_processor
-from flowctl.recipe.editing.plug_ends import PlugEnds
 from flowctl.recipe.load.embedding import expand_networks
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes

@@ -7,9 +7,9 @@ import pytest
 
 from flowctl import decoding
 from flowctl.errors import RecipeError
+from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import Join, NetworkSpec, OnFailure
 from flowctl.recipe.changes.diff import diff
-from flowctl.recipe.editing.form import Setting, with_settings
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.load.unsafe_defaults import default_warnings

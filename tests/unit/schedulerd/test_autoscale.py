@@ -6,8 +6,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.limits import Rate, Scale
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import Desired
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.fleet.autoscale import Autoscaler
-from schedulerd.flow_cache import FlowCache
 
 QUEUE = "shop.parse.rows"
 SCALE = Scale(min=0, max=3, queue=10, cooldown=60)

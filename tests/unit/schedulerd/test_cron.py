@@ -6,7 +6,7 @@ from flowctl.errors import BrokerUnavailable, Conflict
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import Desired
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.schedules.cron import LONGEST, SHORTEST, Cron
 
 QUEUE = "shop.parse.tick"

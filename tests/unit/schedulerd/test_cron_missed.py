@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.services.calls import schedules
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.schedules.cron import Cron
 
 QUEUE = "shop.parse.tick"

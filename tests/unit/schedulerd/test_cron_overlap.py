@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.features.monitoring.services import checks
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.locks import Lock
@@ -15,9 +16,8 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.placement import plan
 from flowctl.services import change_log
 from flowctl.services.calls import backfills, schedules
-from flowctl.services.monitoring import checks
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.fleet.fleet_health import write_health
-from schedulerd.flow_cache import FlowCache
 from schedulerd.schedules.cron import LONGEST, Cron
 from tests import stores
 

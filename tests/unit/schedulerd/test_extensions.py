@@ -7,19 +7,20 @@ from flowctl.errors import RecipeError
 from flowctl.extensions import Host, Load, PlacementRequest, process
 from flowctl.extensions.kinds import CHECK, FACTS, POLICY, STRATEGY
 from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.jobs.alerts import AlertMonitor
+from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
+from flowctl.features.monitoring.services import checks, why
 from flowctl.model.networks.limits import Scale
 from flowctl.recipe.changes.diff import diff
-from flowctl.services.monitoring import alerts, checks, why
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import recipes
 from flowctl.system.backoff import Backoff
 from schedulerd.fleet import extensions
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner
-from schedulerd.flow_cache import FlowCache
-from schedulerd.monitoring.alerts import AlertMonitor
-from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.policy import Policy
-from schedulerd.snapshot import SnapshotReader
 from tests.cluster import until
 from tests.extension_packages import install
 

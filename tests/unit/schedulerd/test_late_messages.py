@@ -7,9 +7,9 @@ from collections.abc import Callable
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.control import Control
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.queues import LONGEST, SOON, QueueSync
-from tests.unit.schedulerd.conftest import HandClock
+from tests.scheduler_fixtures import HandClock
 
 
 def send(control: Control, name: str, queue: str) -> None:

@@ -8,8 +8,8 @@ from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.reports import Confirmation, Fire
 from flowctl.model.ids import CallId, RunId
+from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
-from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, sweep
 from tests import stores

@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.states import WorkerStatus
 from flowctl.planning.placement import plan
-from schedulerd.flow_cache import FlowCache
+from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.queues import LONGEST, RETRY_DELAY, SOON, QueueSync
 from tests.cluster import until
 

@@ -15,12 +15,12 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning.placement import plan
 from flowctl.services.control import Control
+from flowctl.services.leader import quiet_queues
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.leader.quiet_queues import ROUNDS
+from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.fleet.autoscale import Autoscaler
-from schedulerd.flow_cache import FlowCache
-from schedulerd.queues import quiet_queues
 from schedulerd.queues.queues import QueueSync
-from schedulerd.queues.quiet_queues import ROUNDS
-from schedulerd.snapshot import SnapshotReader
 from tests.unit.schedulerd.test_queues import worker_beat
 
 NAMES = [f"p{number:02}" for number in range(ROUNDS)]

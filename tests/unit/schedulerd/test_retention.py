@@ -5,8 +5,8 @@ from flowctl.model.cluster.reports import Sample
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.records import retention
-from schedulerd.monitoring.retention import CautiousClock, retire
 from schedulerd.policy import Policy
+from schedulerd.retention import CautiousClock, retire
 from tests.stores import finished_commit
 
 

@@ -5,9 +5,9 @@ from typing import Any
 
 from flowctl.errors import BrokerUnavailable
 from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import REVISION_MAX_AGE, FlowCache
+from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.queues import queues
-from schedulerd.flow_cache import REVISION_MAX_AGE, FlowCache
-from schedulerd.snapshot import SnapshotReader
 
 
 def test_snapshot_is_cached_briefly(

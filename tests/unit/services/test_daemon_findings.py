@@ -6,6 +6,7 @@ import pytest
 
 import flowctl
 from flowctl.errors import Refused
+from flowctl.features.monitoring.services import checks, doctor
 from flowctl.model.cluster.hosts import SCHEDULER, Host
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, SchedulerBeat, WorkerBeat
@@ -14,8 +15,6 @@ from flowctl.presenters.hosts import PAGES
 from flowctl.presenters.selection import Selection
 from flowctl.services import operations
 from flowctl.services.control import Control
-from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import checks
 from tests import stores
 
 WORKER = "h1.shop.parse.worker.1"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from flowctl.broker.base import QueueSpec
+from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control
-from flowctl.services.monitoring import status
 from tests import stores
 
 

@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 
 from flowctl.clock import SystemClock
+from flowctl.features.alerts.services import alerts
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, DeploymentStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
-from flowctl.services.monitoring import alerts
 from flowctl.services.queues import queues
 from tests import screen, stores
 from tests.command import Command
 from tests.screen import Home, Screen
-from tests.unit.schedulerd.test_alerts import alarms_of
+from tests.unit.features.alerts.jobs.test_alerts import alarms_of
 
 LOST = "agent h2 is lost: no heartbeat, its work moves to other agents where possible"
 BROKEN = "shop/parse is in error, concurrency 0 of 1: parse.deploy1 on h1: ImportError: no smtp"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.hosts.host_limits import memory_limit, usable_cores
+from flowctl.services.daemons.host_limits import memory_limit, usable_cores
 
 GIB = 2**30
 UNLIMITED = "9223372036854771712"

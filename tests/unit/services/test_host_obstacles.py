@@ -6,12 +6,11 @@ import shutil
 
 import pytest
 
+from flowctl.features.monitoring.services import doctor, overview, status
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning import findings
 from flowctl.services.control import Control
-from flowctl.services.maintenance import doctor
-from flowctl.services.monitoring import overview, status
 from tests import fleets, stores
 
 

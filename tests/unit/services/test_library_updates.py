@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.features.monitoring.services import overview, status
 from flowctl.services.cluster import processors
 from flowctl.services.editing import library
-from flowctl.services.monitoring import overview, status
 from flowctl.services.networks import recipes
 from tests.screen import Home, Screen, shop
 from tests.screen import home as home_in

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.config.settings import load
-from flowctl.services.maintenance.redaction import Redactor, of_machine
+from flowctl.services.access.redaction import Redactor, of_machine
 
 KEY = (
     "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXkt\nzzz=\n-----END OPENSSH PRIVATE KEY-----"

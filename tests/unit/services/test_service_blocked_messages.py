@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from flowctl.broker.base import QueueSpec
+from flowctl.features.monitoring.services import overview, queue_rates, status
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
@@ -18,8 +19,8 @@ from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, overview, queue_rates, status
 from flowctl.services.queues import queues
+from flowctl.services.waits import blocked_messages
 from tests import stores
 
 QUEUE = "shop.p.do"

@@ -17,8 +17,8 @@ from agentd.environments import build
 from flowctl.clock import boot_id
 from flowctl.config import dev_instances
 from flowctl.errors import BuildFailed, InvalidInput, RecipeError, Refused
+from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.recipe.editing.form import Setting, with_settings
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, python_flows, recipes
 from tests.projects import write

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.hosts import distribution
+from flowctl.services.daemons import distribution
 
 
 def describe(folder: Path, name: str, program: str) -> None:

@@ -10,6 +10,8 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import NotFound, RecipeError, Refused
+from flowctl.features.monitoring.services import flow_graphs, why
+from flowctl.features.monitoring.services.flow_graphs import GraphSelection
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.held_calls import superseded_by
 from flowctl.model.calls.messages import Failure, Payload
@@ -21,8 +23,6 @@ from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from flowctl.services.monitoring import flow_graphs, why
-from flowctl.services.monitoring.flow_graphs import GraphSelection
 from flowctl.services.networks import (
     applying,
     embedded,

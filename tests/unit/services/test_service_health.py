@@ -7,6 +7,7 @@ from msgspec import structs
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import TimedOut
+from flowctl.features.monitoring.services import status
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.limits import Scale
@@ -14,7 +15,6 @@ from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import status
 from tests import stores
 from tests.inbox import TIMEOUT
 

@@ -16,7 +16,7 @@ from flowctl.model.networks.flow import Argument, Plug, PlugSpec, Socket, Task
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.monitoring import joins
+from flowctl.services.waits import joins
 from flowctl.state.store import open_store
 from tests.stores import NOON, apply, call, message, migrate, processor, shop
 

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from flowctl.cli import app as shell
 from flowctl.errors import Denied, NotFound, Refused
+from flowctl.features.monitoring.services import queue_rates
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
@@ -18,7 +19,6 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.local import run_recipe
-from flowctl.services.monitoring import queue_rates
 from flowctl.services.networks import plugs, recipes, renaming, sockets, undo
 from flowctl.services.queues import queues
 from tests.stores import NOON, apply, processor, shop

@@ -15,7 +15,7 @@ from flowctl.clock import SystemClock
 from flowctl.config.settings import load
 from flowctl.errors import Conflict, TimedOut
 from flowctl.services.control import open_control
-from flowctl.services.hosts import local_daemons
+from flowctl.services.daemons import local_daemons
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import RecipeError, Refused
+from flowctl.features.editor.rules import form
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.editing import form
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.editing import copies, editing, library

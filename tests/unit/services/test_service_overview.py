@@ -5,12 +5,12 @@ from __future__ import annotations
 import sqlite3
 
 from flowctl.broker.connect import embedded_path, open_broker
+from flowctl.features.monitoring.services import status
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning import findings
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.monitoring import status
 from tests import stores
 
 

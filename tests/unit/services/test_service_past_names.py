@@ -14,7 +14,7 @@ from flowctl.services.networks import renaming
 from tests.screen import Home, shop
 from tests.screen import home as home_in
 from tests.stores import finished_commit
-from tests.unit.services.test_service_past_graphs import (
+from tests.unit.features.graph.test_service_past_graphs import (
     HOUR,
     PLUG,
     measure,

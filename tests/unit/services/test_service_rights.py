@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Denied, InvalidInput, NotFound, StateDenied, StateUnavailable
+from flowctl.features.monitoring.services import overview
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.networks.flow import Task
@@ -19,7 +20,6 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.logs import logs
-from flowctl.services.monitoring import overview
 from flowctl.services.networks import networks, recipes, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.services.monitoring.stream import EventFilter, unknown_names
+from flowctl.services.records.stream import EventFilter, unknown_names
 from tests import stores
 
 

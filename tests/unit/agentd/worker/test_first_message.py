@@ -24,7 +24,7 @@ from flowctl.services.control import Control
 from tests import stores
 from tests.agent_transcript import make_assignment
 from tests.cluster import has_ended, until
-from tests.unit.schedulerd.conftest import HandClock
+from tests.scheduler_fixtures import HandClock
 
 
 @pytest.fixture

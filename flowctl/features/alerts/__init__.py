@@ -1,0 +1,1 @@
+"""Alert rules, active alerts, and the channels that report them."""

@@ -1,0 +1,102 @@
+"""`alerts`: active alerts, the alert rules, and tests of the channels."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl import exit_codes
+from flowctl.cli.frame.lazy import ListGroup, command_app
+from flowctl.cli.frame.output import emit, print_message, show_done, show_table
+from flowctl.cli.frame.parameters import Watch
+from flowctl.cli.frame.session import read_text, session_of
+from flowctl.cli.frame.watch import watch
+from flowctl.features.alerts.services import alerts as service
+from flowctl.features.alerts.text.alerts import channel_results
+from flowctl.features.alerts.text.alerts import rules as rules_view
+from flowctl.presenters import kinds
+from flowctl.services.object_names import refuse_unknown
+from flowctl.text.formatting import plural
+
+app = command_app(cls=ListGroup)
+
+
+@app.command(name="ls", epilog=("flowctl alerts\nflowctl alerts ls --exit-code"))
+def ls(
+    ctx: typer.Context,
+    exit_code: Annotated[
+        bool, typer.Option("--exit-code", help="Exit with code 8 if there are active alerts.")
+    ] = False,
+    follow: Watch = False,
+) -> None:
+    """List active alerts; `flowctl events alert -f` streams new ones."""
+    session = session_of(ctx)
+    with session.control() as control:
+        refuse_unknown(control)  # alerts of hosts belong to no network
+        if follow:
+            watch(control, lambda: kinds.page(control, "alert"), session.flags)
+        table = kinds.page(control, "alert")
+        show_table(table, session.flags)
+    if exit_code and table.rows:
+        raise typer.Exit(exit_codes.UNHEALTHY)
+
+
+@app.command(name="rules", epilog=("flowctl alerts rules\nflowctl alerts rules --text"))
+def rules(
+    ctx: typer.Context,
+    text: Annotated[
+        bool, typer.Option("--text", help="Print the custom rules as TOML, to edit and set again.")
+    ] = False,
+) -> None:
+    """List the effective alert rules: the defaults, as changed by `flowctl alerts set`."""
+    session = session_of(ctx)
+    with session.control() as control:
+        if text:
+            emit(service.text(control))
+        else:
+            show_table(rules_view(service.rules(control), control.clock.now()), session.flags)
+
+
+@app.command(name="set", epilog="flowctl alerts set rules.toml")
+def set_(
+    ctx: typer.Context,
+    file: Annotated[
+        str, typer.Argument(metavar="FILE|-", help="TOML file with the rules; - reads stdin.")
+    ],
+) -> None:
+    """Replace the custom alert rules; an empty file restores the defaults."""
+    session = session_of(ctx)
+    rules_text = read_text(file)
+    with session.control() as control:
+        found = service.write(control, rules_text, "stdin" if file == "-" else file)
+    watched = [rule for rule in found if rule.enabled]
+    summary = f"{plural(len(watched), 'rule')} enabled"
+    show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in watched]})
+    if not watched:
+        print_message(session.flags, "all alert rules are disabled")
+
+
+@app.command(name="test", epilog="flowctl alerts test\nflowctl alerts test slack")
+def try_channels(
+    ctx: typer.Context,
+    channel: Annotated[
+        str,
+        typer.Argument(
+            metavar="[CHANNEL]", help="Part of the address of the channels to test. Default: all."
+        ),
+    ] = "",
+) -> None:
+    """Send a test message to the channels for alerts, and show why any of them fails.
+
+    The leading scheduler sends it, as it sends alerts. Channels are URLs in its setting `adaptors` (FLOWCTL_ADAPTORS):
+    `smtp://USER:PASSWORD@HOST:587?to=ADDRESS`, `slack+https://HOST/PATH` or `socket:NETWORK/PROCESSOR.SOCKET`.
+    The exit code is 1 if all channels fail, and 3 if some do.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        print_message(session.flags, "waiting for the scheduler to send test messages")
+        results = service.try_channels(control, channel)
+        show_table(channel_results(results, control.clock.now()), session.flags)
+    if failed := sum(bool(result.error) for result in results):
+        raise typer.Exit(exit_codes.FAILED if failed == len(results) else exit_codes.PARTIAL)

@@ -1,0 +1,1 @@
+"""The listings of alerts, for the shell and the cockpit."""

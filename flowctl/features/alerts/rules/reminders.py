@@ -1,0 +1,58 @@
+"""Decides when channels are told again of an active alert: when dead letters were added, and once a day. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+
+from msgspec.structs import replace
+
+from flowctl.features.alerts.rules.alerts import Subject
+from flowctl.model.cluster.alerts import Alert, Rule
+
+DAILY = timedelta(days=1)
+LONGEST_PAUSE = timedelta(hours=1)
+"""Between two reminders of added dead letters; until then, each pause is as long as the alert was old."""
+
+
+class Reminders:
+    """The times of the last reminders, in one term."""
+
+    def __init__(self) -> None:
+        self._checked_at: datetime | None = None
+        self._reminded_at: dict[tuple[str, str, datetime], datetime] = {}
+
+    def check(
+        self,
+        rules: Mapping[str, Rule],
+        active: Sequence[Alert],
+        readings: Mapping[Subject, float | None],
+        now: datetime,
+    ) -> tuple[list[Alert], list[Alert]]:
+        """Return the active alerts with the values to store, and those of them that need a reminder."""
+        present, due, times = [], [], {}
+        for alert in active:
+            key = alert.network, alert.name, alert.at
+            letters = _dead_letters(rules[alert.rule], alert, readings)
+            times[key] = self._reminded_at.get(key, alert.at)
+            pause = min(times[key] - alert.at, LONGEST_PAUSE)
+            has_grown = letters > alert.value and now >= times[key] + pause
+            if has_grown or self._is_next_day(alert, now):
+                times[key] = now
+                due.append(replace(alert, value=letters))
+                present.append(due[-1])
+            else:  # a higher number is stored with its reminder, so that a new leader sends it
+                present.append(replace(alert, value=min(letters, alert.value)))
+        self._reminded_at = times
+        self._checked_at = now
+        return present, due
+
+    def _is_next_day(self, alert: Alert, now: datetime) -> bool:
+        before = max(self._checked_at or now, alert.at)
+        return (now - alert.at) // DAILY > (before - alert.at) // DAILY
+
+
+def _dead_letters(rule: Rule, alert: Alert, readings: Mapping[Subject, float | None]) -> float:
+    """Return the present number for an alert about dead letters, if it is known; else the value of the alert."""
+    number = readings.get((alert.kind, alert.network, alert.object, "dead"))
+    return number if rule.metric == "dead" and number is not None else alert.value

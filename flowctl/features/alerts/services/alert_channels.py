@@ -1,0 +1,261 @@
+"""The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, and sockets."""
+
+from __future__ import annotations
+
+import socket
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from math import inf
+from urllib.parse import SplitResult, unquote
+
+import msgspec
+
+from flowctl.config.adaptor_urls import split_url
+from flowctl.errors import Misconfigured, NotFound, TimedOut
+from flowctl.features.alerts.rules.alert_rules import SEVERITIES
+from flowctl.features.alerts.services.alert_messages import AlertMessage, chat_text
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.cluster.alerts import Alert
+from flowctl.model.ids import CallId, derived_id
+from flowctl.model.networks.flow import Socket
+from flowctl.portable.http_requests import http_client, http_exchange
+from flowctl.portable.smtp import mail
+from flowctl.portable.tasks.durations import to_seconds
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.system.polling import poll
+
+_HTTP_TIMEOUT, _CALL_TIMEOUT = 15.0, 30.0
+_MAIL_SCHEMES = {"smtp": ("", 25), "smtp+starttls": ("starttls", 587), "smtps": ("implicit", 465)}
+"""The kind of TLS and the default port of each."""
+_MOST_DEFERRED, _DEFERRED_PAUSE = 100, 60.0
+"""E-mails that are kept for a recipient whom the server refuses temporarily, and seconds between attempts."""
+
+
+@dataclass(frozen=True)
+class ChannelOptions:
+    """What follows `#` in the URL of a channel."""
+
+    severity: str
+    """The least severity."""
+    network: tuple[str, ...]
+    wait: float
+    """Seconds for which the first change waits for others."""
+    every: float
+    """Least seconds between two messages."""
+    name: str
+    """The name of the cluster in subjects."""
+
+
+class Channel(ABC):
+    """Where messages about alerts are sent."""
+
+    def __init__(self, control: Control, url: SplitResult) -> None:
+        self._control = control
+        self.options = options = _read_options(url.fragment)
+        place = url._replace(netloc=url.netloc.rpartition("@")[2], fragment="").geturl()
+        self.identity = derived_id("channel", place, options.severity, *sorted(options.network))
+        """The name of its position, which a new password or timing does not change."""
+
+    def accepts(self, alert: Alert) -> bool:
+        """Return whether an alert is for this channel; those of hosts and servers belong to every network."""
+        networks = self.options.network
+        is_chosen = not networks or alert.network in ("", *networks)
+        return is_chosen and self.options.severity in ("warning", alert.severity)
+
+    @abstractmethod
+    def send(self, message: AlertMessage, key: str) -> str:
+        """Send a message, whose repetitions have the same key; return who did not get it, and why."""
+
+    def confirm(self, message: AlertMessage, key: str) -> str:
+        """Send a message, and check as far as possible that it has arrived."""
+        return self.send(message, key)
+
+    def catch_up(self) -> None:  # noqa: B027 - most channels have one receiver
+        """Repeat messages for those who could not get them when others did."""
+
+
+class MailChannel(Channel):
+    """`smtp://USER:PASSWORD@HOST:PORT?to=ADDRESS,ADDRESS&from=ADDRESS`."""
+
+    def __init__(self, control: Control, url: SplitResult) -> None:
+        super().__init__(control, url)
+        if url.scheme not in _MAIL_SCHEMES or not url.hostname or url.path.strip("/"):
+            raise Misconfigured(f"expected {' or '.join(_MAIL_SCHEMES)}://HOST?to=ADDRESS")
+        tls, port = _MAIL_SCHEMES[url.scheme]
+        user, password = unquote(url.username or ""), unquote(url.password or "")
+        self._server = mail.MailServer(url.hostname, url.port or port, user, password, tls)
+        given = _read_pairs(url.query, ("to", "from"))
+        if "to" not in given:
+            raise Misconfigured("missing recipient; add ?to=ADDRESS")
+        sender = user if "@" in user else f"flowctl@{socket.gethostname()}"
+        self._addresses = {"from": [sender], **given}
+        mail.compose(self._addresses, "")  # invalid addresses are reported before the first alert
+        self._deferred: dict[str, deque[mail.Mail]] = {}
+        self._tried_at = -inf
+
+    def send(self, message: AlertMessage, key: str) -> str:
+        """Send an e-mail, and keep it for recipients whom the server refuses temporarily."""
+        self._send_deferred()  # a begin comes before its end
+        composed = self._compose(message, key)
+        refused = mail.deliver(self._server, composed, skip_refused=True)
+        for address, (code, _) in refused.items():
+            if code < 500:
+                kept = self._deferred.setdefault(address, deque(maxlen=_MOST_DEFERRED))
+                kept.append(composed._replace(recipients=[address]))
+        return _describe_refused(refused)
+
+    def confirm(self, message: AlertMessage, key: str) -> str:
+        """Send an e-mail once."""
+        composed = self._compose(message, key)
+        return _describe_refused(mail.deliver(self._server, composed, skip_refused=True))
+
+    def catch_up(self) -> None:
+        """Send the kept e-mails, after a pause."""
+        if self._control.clock.monotonic() - self._tried_at >= _DEFERRED_PAUSE:
+            self._send_deferred()
+
+    def _compose(self, message: AlertMessage, key: str) -> mail.Mail:
+        fields = {**self._addresses, "subject": message.subject, "text": message.text}
+        return mail.compose(fields, key, is_automatic=True)
+
+    def _send_deferred(self) -> None:
+        for kept in self._deferred.values():
+            with suppress(ConnectionError, RuntimeError):  # they stay for the next attempt
+                while kept:
+                    with suppress(ValueError):  # now the refusal is permanent
+                        mail.deliver(self._server, kept[0])
+                    kept.popleft()
+        self._tried_at = self._control.clock.monotonic()
+
+
+def _describe_refused(replies: mail.Replies) -> str:
+    refused = ", ".join(mail.describe(replies))
+    return refused and f"the server refused {refused}; the other recipients got the e-mail"
+
+
+class ChatChannel(Channel):
+    """`slack+https://HOST/PATH`."""
+
+    def __init__(self, control: Control, url: SplitResult) -> None:
+        super().__init__(control, url)
+        self._url = url._replace(fragment="").geturl().removeprefix("slack+")
+        if url.scheme not in ("slack+http", "slack+https"):
+            raise Misconfigured("expected slack+https://HOST/PATH")
+        http_exchange.split(self._url)
+
+    def send(self, message: AlertMessage, key: str) -> str:
+        """Post a message."""
+        response = http_client.request(
+            "POST", self._url, {"Content-Type": "application/json"},
+            msgspec.json.encode({"text": chat_text(message)}),
+            timeout=_HTTP_TIMEOUT, repeatable=True, follow=False, name="to the webhook",
+        )  # fmt: skip
+        if response.body.lstrip().lower().startswith((b"<!doctype", b"<html")):
+            raise Misconfigured("the address is that of a web page, not of a webhook")
+        return ""
+
+
+class SocketChannel(Channel):
+    """`socket:NETWORK/PROCESSOR.SOCKET?keys=KEY,KEY`."""
+
+    def __init__(self, control: Control, url: SplitResult) -> None:
+        super().__init__(control, url)
+        self._address = url.netloc + url.path
+        if url.scheme != "socket" or not all(self._address.partition("/")):
+            raise Misconfigured("expected socket:NETWORK/PROCESSOR.SOCKET")
+        known = AlertMessage.__struct_fields__
+        self._keys = ",".join(_read_pairs(url.query, ("keys",)).get("keys", known)).split(",")
+        if not set(self._keys) <= set(known):
+            raise Misconfigured(f"invalid keys; choose from {', '.join(known)}")
+
+    def accepts(self, alert: Alert) -> bool:
+        """Omit alerts that the messages themselves could cause: each would lead to the next."""
+        if not super().accepts(alert):
+            return False
+        if alert.network == self._address.partition("/")[0]:
+            with suppress(NotFound):  # `send` reports it
+                return not self._is_own(alert, sockets.find(self._control, self._address))
+        return True
+
+    def _is_own(self, alert: Alert, own: Socket) -> bool:
+        if (alert.kind, alert.object) == ("processor", own.processor):
+            return len(self._control.store.flows.sockets(own.network, own.processor)) == 1
+        return alert.kind == "queue" and alert.object.removesuffix(".dead") == own.queue
+
+    def send(self, message: AlertMessage, key: str) -> str:
+        """Queue a call."""
+        with suppress(calls.CancelledKey):  # a repetition of a call that a user has cancelled
+            self._call(sockets.find(self._control, self._address), message, key)
+        return ""
+
+    def confirm(self, message: AlertMessage, key: str) -> str:
+        """Queue a call, and wait for its outcome if that is recorded."""
+        control, state = self._control, ""
+        target = sockets.find(control, self._address)
+        ids = self._call(target, message, key)
+        if not calls.is_recorded(control, target):
+            return ""
+        for _ in poll(0.2, timeout=_CALL_TIMEOUT):
+            outcome, state = calls.progress(control, ids)
+            if outcome is not None:
+                calls.refuse_failed(outcome)
+                return ""
+        raise TimedOut(f"no result within {_CALL_TIMEOUT:g} s: {state}")
+
+    def _call(self, target: Socket, message: AlertMessage, key: str) -> list[CallId]:
+        body = msgspec.json.encode({name: getattr(message, name) for name in self._keys})
+        return calls.send(self._control, target, [Payload(body=body)], SendOptions(key=key))
+
+
+CHANNELS: dict[str, Callable[[Control, SplitResult], Channel]] = {
+    "slack": ChatChannel,
+    "smtp": MailChannel,
+    "smtps": MailChannel,
+    "socket": SocketChannel,
+}
+
+
+def open_channel(control: Control, name: str, url: str) -> Channel:
+    """Return the channel of a URL with one of the names in `CHANNELS`.
+
+    Raises:
+        Misconfigured, ValueError: the URL is invalid.
+    """
+    parts = split_url(url)
+    if parts is None:
+        raise Misconfigured("invalid URL; in a password, write / ? # [ ] as %2F %3F %23 %5B %5D")
+    return CHANNELS[name](control, parts)
+
+
+def _read_pairs(text: str, known: Collection[str]) -> dict[str, list[str]]:
+    """Return the values by name; unlike in forms, `+` is no space, since addresses contain it."""
+    found: dict[str, list[str]] = {}
+    for pair in filter(None, text.split("&")):
+        name, _, value = pair.partition("=")
+        if name not in known or not value:
+            problem = "missing value of" if name in known else "unknown"
+            raise Misconfigured(f'{problem} option "{name}"; the options are {", ".join(known)}')
+        found.setdefault(name, []).append(unquote(value))
+    return found
+
+
+def _read_options(fragment: str) -> ChannelOptions:
+    pairs = _read_pairs(fragment, ChannelOptions.__dataclass_fields__)
+    given = {name: ",".join(values) for name, values in pairs.items()}
+    if any("=" in value for value in given.values()):
+        raise Misconfigured("options after # are separated by &")
+    options = ChannelOptions(
+        severity=given.get("severity", "warning"),
+        network=tuple(filter(None, given.get("network", "").split(","))),
+        wait=to_seconds(given.get("wait", "10s"), "wait"),
+        every=to_seconds(given.get("every", "1m"), "every"),
+        name=given.get("name", "flowctl"),
+    )
+    if options.severity not in SEVERITIES:
+        raise Misconfigured(f'invalid severity "{options.severity}"; use warning or critical')
+    return options

@@ -1,0 +1,43 @@
+"""Tables of alerts, alert rules and tests of channels."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from functools import partial
+from typing import Any
+
+from flowctl.features.alerts.rules.alert_rules import limit_text
+from flowctl.render.basics.table import Field, attributes, build
+from flowctl.text.formatting import NOTHING, age, duration
+
+ALERTS = (
+    Field("severity"),
+    Field("at", show=age, title="SINCE"),
+    Field("sentence", title="WHAT"),
+    Field("rule"),
+    *attributes("object kind network", wide=True),
+    Field("value", wide=True, right=True),
+)
+alerts = partial(build, "alerts", ALERTS)
+
+
+def _length(value: Any, _now: datetime) -> str:
+    return duration(value) if value else NOTHING
+
+
+RULES = (
+    *attributes("name kind metric"),
+    Field("limit", limit_text),
+    Field("hold", show=_length, title="FOR"),
+    *attributes("objects severity enabled"),
+    Field("clear", wide=True),
+    Field("quiet", show=_length, wide=True),
+)
+rules = partial(build, "rules", RULES)
+
+RESULTS = (
+    Field("channel"),
+    Field("status", lambda result: "failed" if result.error else "delivered"),
+    Field("error"),
+)
+channel_results = partial(build, "channels", RESULTS, name=lambda result: result.channel)

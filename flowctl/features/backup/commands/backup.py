@@ -1,0 +1,193 @@
+"""`backup` and `recover`: the database with the messages in queues."""
+
+from __future__ import annotations
+
+import gzip
+import signal
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Annotated, BinaryIO
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import print_message, show_done, show_sheet
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.clock import SystemClock
+from flowctl.config.settings import redact
+from flowctl.errors import InvalidInput
+from flowctl.features.backup.services import backups
+from flowctl.features.backup.text import backups as view
+from flowctl.services.control import open_control
+from flowctl.services.maintenance import missing_credentials
+from flowctl.system.files import open_atomically
+from flowctl.text import texts
+from flowctl.text.formatting import plural, size
+
+app = command_app()
+recover_app = command_app()
+
+_LEVEL = 6
+"""Compression level, that of `gzip`."""
+
+
+@app.command(
+    name="backup",
+    epilog="flowctl backup flowctl.backup\nflowctl backup - | ssh vault 'cat > flowctl.backup'",
+)
+def backup(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="File to write; - for stdout.")],
+) -> None:
+    """Back up the database and the messages in queues, while everything runs.
+
+    `flowctl recover FILE` restores them, also on other kinds of servers. The file is compressed and readable by
+    its owner only. It contains encrypted secrets, but not the keys that decrypt them.
+    """
+    session = session_of(ctx)
+    if file == "-" and sys.stdout.isatty():
+        raise InvalidInput("cannot write a backup to a terminal", remedy="name a file, or pipe it")
+    # SIGTERM must clean up as Ctrl-C does.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with (
+        _progress(session) as report,
+        session.control() as control,
+        _output(file) as stream,
+        gzip.GzipFile("", "wb", _LEVEL, stream, mtime=0) as packed,
+    ):
+        rows = backups.write(control, packed.write, report)
+        left_files = backups.describe_left_files(control)
+    if left_files:
+        print_message(session.flags, f"warning: {left_files}")
+    counts = {
+        "networks": rows["network"],
+        "calls": rows["call"],
+        "messages": backups.message_count(rows),
+    }
+    summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
+    if file == "-":
+        print_message(session.flags, f"backup written: {summary}")
+        return
+    written = Path(file).stat().st_size
+    summary = f"{file} written: {summary}, {size(written)}"
+    show_done(session.flags, "backup", file, summary, {**counts, "size": written})
+
+
+@contextmanager
+def _output(file: str) -> Iterator[BinaryIO]:
+    """Open stdout, or a file that only its owner can read, and that appears when it is complete."""
+    if file == "-":
+        yield sys.stdout.buffer
+        return
+    target = Path(file)
+    if target.exists() and not target.is_file():
+        raise InvalidInput(f"cannot write {file}: not a regular file", remedy="name a file, or -")
+    try:
+        with open_atomically(target) as stream:
+            yield stream
+    except OSError as error:
+        raise InvalidInput(f"cannot write {file}: {error.strerror}") from error
+
+
+@recover_app.command(
+    name="recover",
+    epilog="flowctl recover flowctl.backup --dry-run\nflowctl recover flowctl.backup --replace",
+)
+def recover(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="Backup to read; - for stdin.")],
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the backup and show what it contains.")
+    ] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="First delete everything in the cluster.")
+    ] = False,
+    yes: Yes = False,
+) -> None:
+    """Restore a cluster from a backup of `flowctl backup`.
+
+    The cluster must be empty, and its daemons stopped. It may use other kinds of servers than the original.
+    """
+    session = session_of(ctx)
+    if file == "-" and sys.stdin.isatty():
+        raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a backup")
+    name = texts.STDIN if file == "-" else file
+    with _input(file) as stream:
+        if dry_run:
+            found = backups.contents(stream, name)
+            header = found.header
+            sheet = view.sheet(
+                name, found.rows, found.networks, found.messages,
+                at=header.at, version=header.flowctl, schema=header.schema,
+            )  # fmt: skip
+            show_sheet(sheet, session.flags)
+            return
+        _restore(session, stream, name, replace=replace, yes=yes)
+
+
+def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, yes: bool) -> None:
+    settings = session.settings
+    places = f"{redact(settings.state)} and {redact(settings.broker)}"
+    if settings.state.startswith("sqlite:"):
+        settings.paths.make()
+    with _progress(session) as report, open_control(settings, name="flowctl recover") as control:
+        if replace and (present := backups.content(control)):
+            session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
+        loaded = backups.restore(control, stream, name, replace=replace, report=report)
+        warnings = [
+            *missing_credentials.warnings(control),
+            backups.describe_repeated_work(control, loaded),
+        ]
+    counts = {
+        "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
+        "messages": backups.message_count(loaded.rows),
+    }  # fmt: skip
+    summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
+    show_done(session.flags, "backup", name, f"{name} restored: {summary}", counts)
+    if loaded.incomplete:
+        left = plural(loaded.incomplete, "call")
+        print_message(session.flags, f"{left} began while the backup was made, and are not in it")
+    for warning in filter(None, warnings):
+        print_message(session.flags, f"warning: {warning}")
+    print_message(
+        session.flags, "next: start the scheduler and the agents; the scheduler sends the messages"
+    )
+
+
+@contextmanager
+def _input(file: str) -> Iterator[BinaryIO]:
+    if file == "-":
+        yield sys.stdin.buffer
+        return
+    with ExitStack() as stack:
+        try:
+            stream = stack.enter_context(Path(file).open("rb"))
+        except OSError as error:
+            raise InvalidInput(
+                f"cannot read {file}: {error.strerror}",
+                remedy="name a backup; `flowctl restore` takes a version such as shop@12",
+            ) from error
+        yield stream
+
+
+@contextmanager
+def _progress(session: Session) -> Iterator[backups.Progress]:
+    """Show the present step on one line of a terminal; it is cleared at the end."""
+    is_shown = sys.stderr.isatty() and not session.flags.quiet
+    clock, shown = SystemClock(), 0.0
+
+    def report(sentence: str) -> None:
+        nonlocal shown
+        if is_shown and clock.monotonic() - shown >= 0.1:
+            shown = clock.monotonic()
+            sys.stderr.write(f"\r{sentence}\x1b[K")
+            sys.stderr.flush()
+
+    try:
+        yield report
+    finally:
+        if is_shown:
+            sys.stderr.write("\r\x1b[K")

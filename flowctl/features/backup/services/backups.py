@@ -1,0 +1,351 @@
+"""Backups of the database together with the messages in queues, while the cluster runs.
+
+A message moves from the outbox of the database to a queue, then to a worker, then into the record of its call.
+The queues are read first and the database last, so whatever was in a queue is in the backup, in one state
+or the other. What is sent from the outbox in between is kept in the database (`state/requests/sent_messages.py`).
+A message that is in both was processed meanwhile, and is left out.
+
+RabbitMQ does not show messages that a worker has received, so the workers are asked for them
+(`received_messages.py`). At the end, the backup waits until it has the message of each call that is recorded as
+running: the call ends, or after some minutes its worker stores the message in the database.
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import os
+import threading
+import zlib
+from collections import Counter
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping
+from contextlib import closing, contextmanager
+from datetime import timedelta
+from functools import partial
+from typing import Any, BinaryIO
+
+from msgspec import Struct, structs
+
+from flowctl import __version__
+from flowctl.broker.base import QueueSpec
+from flowctl.errors import InvalidInput, Refused, Unavailable
+from flowctl.features.backup.services.received_messages import WorkerSurvey
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Outgoing
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control, current_user
+from flowctl.services.queues import backlog, orphaned_queues, queues
+from flowctl.services.values import collection
+from flowctl.services.values.transfers import chunks_for_dump
+from flowctl.services.waiting import ConditionState, until
+from flowctl.state.backup.dump_format import DumpReader, Header, TableHeader
+from flowctl.state.backup.dumps import Loaded
+from flowctl.state.requests.message_spool import MessageSpool
+from flowctl.state.requests.sent_messages import LEASE
+from flowctl.text import texts
+from flowctl.text.formatting import first_of, plural, size
+
+QUIET_PERIOD = 3.0
+"""Seconds after which a call that a worker has received is recorded as running, or back in its queue."""
+CALLS_TIMEOUT = 900.0
+"""Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
+_SKEW = timedelta(seconds=5)
+"""Maximum difference between the clocks of hosts."""
+_MESSAGE_TABLES = ("outbox", "timer", "held_call")
+
+Progress = Callable[[str], object]
+
+
+class Contents(Struct, frozen=True, kw_only=True):
+    """What a backup contains."""
+
+    header: Header
+    rows: dict[str, int]
+    """The number of rows by table."""
+    networks: tuple[str, ...]
+    messages: dict[str, int]
+    """The number of messages by queue."""
+
+
+def message_count(rows: Mapping[str, int]) -> int:
+    """Return the number of messages in a backup with these numbers of rows by table."""
+    return sum(rows.get(table, 0) for table in _MESSAGE_TABLES)
+
+
+def write(control: Control, put: Callable[[bytes], object], report: Progress) -> dict[str, int]:
+    """Write a backup of the database and of all queues; return the number of rows by table.
+
+    Raises:
+        Refused: another backup is being made.
+        TimedOut: messages that workers have received may be missing.
+    """
+    control.may_write()
+    control.store.check_schema()
+    written = 0
+
+    def put_counted(data: bytes) -> None:
+        nonlocal written
+        written += len(data)
+        report(f"reading the database: {size(written)}")
+        put(data)
+
+    with (
+        _sent_messages_kept(control) as check,
+        closing(MessageSpool(control.clock.now())) as messages,
+    ):
+        _read_queues(control, messages, report)
+        check()
+        read_value = partial(chunks_for_dump, control)
+        return control.store.dumps.back_up(put_counted, messages, __version__, read_value)
+
+
+def describe_left_files(control: Control) -> str:
+    """Return a warning if tasks keep files in FLOWCTL_FILES, which no backup contains; else an empty text."""
+    present = {network.name for network in control.store.flows.networks()}
+    places = [
+        f"{network} on {agent.name}"
+        for agent in fleet.agents(control)
+        for network in agent.resources.networks_with_files
+        if network in present
+    ]
+    if not places:
+        return ""
+    return f"the backup lacks the files in FLOWCTL_FILES of {first_of(places)}; copy them yourself"
+
+
+@contextmanager
+def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
+    """Keep the messages that are sent meanwhile; the yielded function checks that none is missing."""
+    sent, ended = control.store.sent_messages, threading.Event()
+    holder = f"{current_user()}, process {os.getpid()}"
+    lost: list[str] = []
+
+    def renew() -> None:
+        while not lost and not ended.wait(LEASE / 8):
+            try:
+                if not sent.renew_backup(holder):
+                    lost.append("it was interrupted for too long")
+            except Unavailable:
+                continue  # tried again; a lease that expires meanwhile is noticed
+
+    def check() -> None:
+        if lost or not sent.renew_backup(holder):
+            raise Unavailable("the backup is incomplete: it was interrupted", remedy="repeat it")
+
+    sent.keep_sent(holder)
+    thread = threading.Thread(target=renew, name="backup-lease", daemon=True)
+    thread.start()
+    try:
+        yield check
+    finally:
+        ended.set()
+        thread.join()
+        sent.forget_sent(holder)
+
+
+def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> None:
+    names = queues.every_queue(control)
+    _copy(control, names, messages, report)
+    if control.settings.broker.startswith("embedded:"):
+        return  # its file also contains what workers have received
+    workers = WorkerSurvey(control, report)
+    workers.request_reports()
+    report("reading queues again")
+    # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
+    _copy(control, names, messages, report)
+    workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)
+    workers.end()
+    _wait_for_calls(control, messages, report)
+
+
+def _copy(
+    control: Control, names: Collection[str], messages: MessageSpool, report: Progress
+) -> None:
+    count = 0
+
+    def take(some: list[Outgoing]) -> None:
+        nonlocal count
+        # The scheduler moves messages aside while it replaces a queue, and then returns them.
+        messages.take(
+            [
+                structs.replace(copy, queue=copy.queue.removesuffix(orphaned_queues.ASIDE))
+                for copy in some
+            ]
+        )
+        count += len(some)
+        report(f"reading queues: {plural(count, 'message')}")
+
+    control.broker.export(names, take)
+
+
+def _wait_for_calls(control: Control, messages: MessageSpool, report: Progress) -> None:
+    """Wait until the message of each call that a worker runs is in the database, or in `messages`."""
+    received = control.clock.now() + _SKEW
+    quiet_at = control.clock.monotonic() + QUIET_PERIOD
+
+    def look() -> ConditionState:
+        running = control.store.sent_messages.running_elsewhere(received)
+        left = [call_id for call_id in running if not messages.contains(call_id)]
+        message = f"waiting for {plural(len(left), 'running call')}, for at most five minutes"
+        report(message)
+        remedy = "set FLOWCTL_CLAIM_AFTER of the agents to a shorter time, and repeat the backup"
+        return ConditionState(not left and control.clock.monotonic() >= quiet_at, message, remedy)
+
+    until(look, control.clock, timeout=CALLS_TIMEOUT, longest=0.5)
+
+
+def restore(
+    control: Control, stream: BinaryIO, name: str, *, replace: bool, report: Progress
+) -> Loaded:
+    """Restore a backup, or a dump of the database, into an empty cluster without running daemons.
+
+    With `replace`, what the cluster contains is deleted. The restored messages are in the outbox: the scheduler
+    sends them when it starts.
+
+    Raises:
+        InvalidInput: the file is damaged; nothing was changed.
+        Refused: the cluster is not empty, or daemons are running.
+    """
+    control.may_write()
+    former: list[str] = []
+    values = collection.contents_outside(control) if replace else []
+    if control.store.schema()[0]:
+        _refuse_daemons(control)
+        former = queues.every_queue(control) if replace else []
+
+    def check() -> None:
+        if not replace and (left := _count_waiting(control)):
+            raise Refused(
+                f"the broker is not empty: {plural(left.total(), 'message')} in {', '.join(left)}",
+                remedy="use another broker, or add --replace to delete them",
+            )
+
+    with closing(lines(stream, name)) as read:
+        counted = _count_lines(read, report)
+        loaded = control.store.dumps.restore(counted, name, replace=replace, check=check)
+    if replace:
+        # After the database: until then, the former messages can still be needed.
+        control.broker.clear({*former, *queues.every_queue(control)})
+        collection.delete_contents(values)
+    _declare(control)
+    return loaded
+
+
+def describe_repeated_work(control: Control, loaded: Loaded) -> str:
+    """Return a warning if daemons would start work that the original cluster has, too; else an empty text."""
+    schedules = [socket.spec.schedule for socket in control.store.flows.sockets()]
+    counts = {
+        "message": message_count(loaded.rows),
+        "schedule": sum(not schedule.paused for schedule in schedules if schedule),
+    }
+    work = " and ".join(plural(count, noun) for noun, count in counts.items() if count)
+    if not work:
+        return ""
+    return (
+        f"daemons here will run {work}, also if the original cluster has run or still runs them;"
+        " start none in a rehearsal, and keep those of the original stopped"
+    )
+
+
+def _count_lines(read: Iterator[str], report: Progress) -> Iterator[str]:
+    """Yield lines, and report how many there were."""
+    for number, line in enumerate(read):
+        if not number % 1000:
+            report(f"restoring: {plural(number, 'row')}")
+        yield line
+
+
+def content(control: Control) -> str:
+    """Return what a restoration with `replace` deletes; empty if there is no database yet.
+
+    Raises:
+        Refused: daemons are running.
+    """
+    if not control.store.schema()[0]:
+        return ""
+    _refuse_daemons(control)  # their workers get no messages while queues are read
+    networks = plural(len(control.store.flows.networks()), "network")
+    calls = plural(control.store.traffic.calls.count(CallFilter(all_records=True)), "call")
+    depths = backlog.depths(control, queues.every_queue(control)).values()
+    messages = sum(depth.total for depth in depths)
+    return f"{networks}, {calls} and {plural(messages, 'message')}"
+
+
+def _count_waiting(control: Control) -> Counter[str]:
+    """Return the number of messages in each queue of the broker."""
+    found: Counter[str] = Counter()
+    control.broker.export(
+        queues.every_queue(control), lambda some: found.update(copy.queue for copy in some)
+    )
+    return found
+
+
+def _refuse_daemons(control: Control) -> None:
+    if running := control.store.fleet.running_daemons():
+        raise Refused(
+            f"daemons are running: {', '.join(running)}",
+            remedy="stop them on all hosts (`flowctl down`, or systemctl stop); after a crash, wait 15 seconds",
+        )
+
+
+def _declare(control: Control) -> None:
+    """Declare all queues, as the scheduler would move messages of missing ones aside."""
+    flows = control.store.flows
+    specs = queues.specs_of(flows.sockets(), flows.plugs())
+    known = {spec.name for spec in specs}
+    queues.declare(control, specs)
+    others = [QueueSpec(name=name) for name in queues.every_queue(control) if name not in known]
+    queues.declare(control, others)
+
+
+def contents(stream: BinaryIO, name: str) -> Contents:
+    """Read a whole backup and return what it contains.
+
+    Raises:
+        InvalidInput: it is damaged.
+    """
+    counts: Counter[str] = Counter()
+    networks: list[str] = []
+    messages: Counter[str] = Counter()
+    with closing(lines(stream, name)) as read:
+        reader = DumpReader(read, name)
+        header, line = reader.header(), reader.next()
+        while not line.startswith('{"rows"'):
+            part = reader.read(line, TableHeader)
+            shown = {
+                "network": ("name", networks.append),
+                **dict.fromkeys(_MESSAGE_TABLES, ("queue", _adder(messages))),
+            }
+            column, add = shown.get(part.table, ("", None))
+            while (line := reader.next()).startswith("["):
+                counts[part.table] += 1
+                if add:
+                    add(str(reader.read(line, list[Any])[part.columns.index(column)]))
+        reader.end(line, counts.total())
+    return Contents(
+        header=header, rows=dict(counts), networks=tuple(sorted(networks)), messages=dict(messages)
+    )
+
+
+def _adder(counter: Counter[str]) -> Callable[[str], None]:
+    def add(name: str) -> None:
+        counter[name] += 1
+
+    return add
+
+
+def lines(stream: BinaryIO, name: str) -> Generator[str, None, None]:
+    """Yield the lines of a backup or dump, compressed or not.
+
+    Raises:
+        InvalidInput: the file is damaged or incomplete.
+    """
+    buffered = io.BufferedReader(stream)  # type: ignore[type-var]
+    is_packed = buffered.peek(2)[:2] == b"\x1f\x8b"
+    plain: Any = gzip.GzipFile(fileobj=buffered) if is_packed else buffered
+    try:
+        yield from texts.lines(plain, name)
+    except (EOFError, OSError, zlib.error) as error:
+        raise InvalidInput(
+            f"{name} is damaged or incomplete: {error}; nothing was changed"
+        ) from error

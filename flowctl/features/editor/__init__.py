@@ -1,0 +1,1 @@
+"""Interactive changes of networks: drafts on the graph, forms, copies and the library."""

@@ -1,0 +1,206 @@
+"""The plugs that can be added from a socket, by the same rules as recipes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec import structs
+
+from flowctl.features.editor.rules.plug_ends import PlugEnd, PlugEnds
+from flowctl.model.calls.canvas import COMPLETE
+from flowctl.model.networks.flow import (
+    Join,
+    NetworkSpec,
+    OnFailure,
+    PlugKind,
+    PlugSpec,
+    ProcessorSpec,
+)
+from flowctl.model.networks.nodes import CANVASES, REJECTING, UNMATCHED, ProcessorType
+from flowctl.recipe.load.arguments import function_of, join_arguments
+from flowctl.recipe.load.canvases import from_completion
+from flowctl.recipe.load.tasks import Read
+
+
+class _PlugTarget(NamedTuple):
+    """A socket that plugs can lead to."""
+
+    name: str
+    arguments: tuple[str, ...]
+    """The arguments that a plug can fill alone; none if the function has only one."""
+    required: tuple[str, ...]
+    """Those without a default, if there are several: one value alone is not enough for a call."""
+
+
+def possible_plugs(
+    spec: NetworkSpec, source: str, read: Read | None = None, ends: PlugEnds | None = None
+) -> list[PlugSpec]:
+    """Return the plugs that can be added from a socket, the most usual first.
+
+    Results come before errors. If a function requires several arguments, those without a plug come
+    first, and the plug that fills no particular argument comes last. Behind a generator, each plug is
+    followed by one that gathers the results in a list, and waits for the retry of failed ones. Plugs that
+    close a cycle come after all others, with permission to do so. `read` returns the text of files of
+    `path` sources, for the arguments of functions.
+    `ends` are those of this network, if it uses others as processors.
+    """
+    ends = ends or PlugEnds(spec)
+    present = {_nature(plug) for plug in spec.plugs}
+    targets = [target for target in _targets(ends, read) if target.name != source]
+    required = {target.name: target.required for target in targets}
+    filled = {(plug.target, plug.argument) for plug in spec.plugs}
+    carriers = {
+        from_completion(spec.processors, plug): wires
+        for plug in _candidates(ends.sockets[source], source, targets)
+        if (wires := ends.carriers(plug))
+    }
+    starts = {source, *(wire.source for wires in carriers.values() for wire in wires)}
+    upstream = {socket for start in starts for socket in _upstream(start, ends.plugs)}
+    found = [
+        structs.replace(plug, allow_cycle=any(wire.target in upstream for wire in wires))
+        for plug, wires in carriers.items()
+        if _nature(plug) not in present
+    ]
+    generators = [
+        name
+        for name in sorted(upstream - {source})
+        if name in ends.sockets and _is_generator(ends.sockets[name], read)
+        if any(_is_scattered(start, name, ends.plugs) for start in starts)
+    ]
+    found += [
+        structs.replace(plug, gather=generator, on_failure=OnFailure.WAIT)
+        for plug in found
+        for generator in generators
+        if _can_gather(plug, ends) and not required[plug.target]
+    ]
+
+    def rank(plug: PlugSpec) -> tuple[bool, bool, int, int]:
+        needs = required[plug.target]
+        is_missing = plug.argument in needs and (plug.target, plug.argument) not in filled
+        is_usual = is_missing if needs else not plug.argument
+        order = 0 if is_usual else 1 if plug.argument else 2
+        return plug.allow_cycle, plug.kind is not PlugKind.RESULT, order, places[plug.target]
+
+    places = {target.name: place for place, target in enumerate(targets)}
+    return sorted(found, key=rank)
+
+
+def _is_generator(end: PlugEnd, read: Read | None) -> bool:
+    function = function_of(end.processor, end.socket, read)
+    return function is not None and function.is_generator
+
+
+def _is_scattered(socket: str, generator: str, plugs: Sequence[PlugSpec]) -> bool:
+    """Return whether values of a generator reach a socket one by one, without a plug that gathers them."""
+    return generator in _upstream(socket, [plug for plug in plugs if plug.gather != generator])
+
+
+def _can_gather(plug: PlugSpec, ends: PlugEnds) -> bool:
+    """Return whether a plug can also wait for all results, and forward them as a list."""
+    is_plain = plug.kind is PlugKind.RESULT and not (plug.argument or plug.route)
+    return is_plain and not (plug.allow_cycle or ends.sockets[plug.target].socket.wait_all)
+
+
+def _upstream(socket: str, plugs: Sequence[PlugSpec]) -> set[str]:
+    """Return the sockets whose results reach a socket, without plugs that may close a cycle."""
+    feeding: dict[str, list[str]] = {}
+    for plug in plugs:
+        if not plug.allow_cycle:
+            feeding.setdefault(plug.target, []).append(plug.source)
+    found, waiting = set[str](), [socket]
+    while waiting:
+        fresh = set(feeding.get(waiting.pop(), ())) - found
+        found |= fresh
+        waiting.extend(fresh)
+    return found
+
+
+def add_plug(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
+    """Return the network with a plug.
+
+    If it is the first that fills an argument of its target, the target combines only values of the same
+    run: what came from one message is joined again, whatever happened to other messages. Values of
+    different schedules never belong to the same run; they are combined in their order.
+    """
+    feeding = [
+        other.source for other in spec.plugs if other.target == plug.target and other.argument
+    ]
+    if not plug.argument:
+        join = None
+    elif not feeding:
+        join = Join(by_run=True)
+    else:
+        join = Join() if _has_other_schedule(spec, plug.source, feeding) else None
+    return structs.replace(
+        spec,
+        processors=tuple(_with_join(processor, plug.target, join) for processor in spec.processors),
+        plugs=(*spec.plugs, plug),
+    )
+
+
+def _with_join(processor: ProcessorSpec, name: str, join: Join | None) -> ProcessorSpec:
+    """Return a processor whose socket of this name has a join, unless the user chose another."""
+    sockets = tuple(
+        structs.replace(socket, join=join)
+        if join
+        and f"{processor.name}.{socket.name}" == name
+        and socket.join in (Join(), Join(by_run=True))
+        else socket
+        for socket in processor.sockets
+    )
+    return structs.replace(processor, sockets=sockets)
+
+
+def _has_other_schedule(spec: NetworkSpec, source: str, others: Sequence[str]) -> bool:
+    """Return whether a schedule starts the runs of a socket, and none of those of the others."""
+    scheduled = {
+        f"{processor.name}.{socket.name}"
+        for processor in spec.processors
+        for socket in processor.sockets
+        if socket.schedule
+    }
+    mine, *rest = [scheduled & ({name} | _upstream(name, spec.plugs)) for name in (source, *others)]
+    return bool(mine) and not any(mine & other for other in rest)
+
+
+def _nature(plug: PlugSpec) -> tuple[str, ...]:
+    return plug.source, plug.target, plug.argument, plug.kind, plug.route
+
+
+def _candidates(source: PlugEnd, name: str, targets: Sequence[_PlugTarget]) -> Iterator[PlugSpec]:
+    """Yield a plug for each outcome of the source and each argument of the targets."""
+    outcomes = list(_outcomes(source))
+    for target in targets:
+        for argument in ("", *target.arguments):
+            for kind, route in outcomes:
+                yield PlugSpec(
+                    source=name, target=target.name, kind=kind, route=route, argument=argument
+                )
+
+
+def _targets(ends: PlugEnds, read: Read | None) -> Iterator[_PlugTarget]:
+    """Yield all sockets except the results of canvases."""
+    for name, (processor, socket) in ends.sockets.items():
+        if processor.type in CANVASES and socket.name == COMPLETE:
+            continue
+        function = function_of(processor, socket, read)
+        names = function.names() if function else ()
+        yield _PlugTarget(
+            name,
+            arguments=names if len(names) > 1 else (),
+            required=join_arguments(socket, function),
+        )
+
+
+def _outcomes(source: PlugEnd) -> Iterator[tuple[PlugKind, str]]:
+    """Yield the outcomes of a socket that a plug can forward, each with the route of a router."""
+    routes: Sequence[str] = ("",)
+    if source.processor.type is ProcessorType.ROUTER:
+        routes = (*source.socket.routes, UNMATCHED)
+    yield from ((PlugKind.RESULT, route) for route in routes)
+    yield PlugKind.ERROR, ""
+    if source.processor.type in REJECTING:
+        yield PlugKind.REJECT, ""
+    if source.processor.type is ProcessorType.APPROVAL:
+        yield PlugKind.REQUEST, ""

@@ -1,0 +1,372 @@
+"""Edit a network in its graph: the keys change a draft, which is applied as one change."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from flowctl.errors import FlowError, InvalidInput, NotFound, RecipeError, Refused
+from flowctl.features.editor.views import draft_saving
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.views import drafted_graph
+from flowctl.features.graph.views.graph import Graph
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.editing import draft as drafted
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.editing.draft_edits import names_of, with_new_name
+from flowctl.recipe.syntax.scalars import NAME
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.trials import failures
+from flowctl.services.control import Control
+from flowctl.services.editing import drafts
+from flowctl.services.networks import network_edits, networks, recipe_files, recipes
+from flowctl.services.networks.network_edits import Edit
+from flowctl.services.networks.recipes import Plan
+from flowctl.text.formatting import first_of
+from flowctl.tui.commands.action_runner import ActionRunner
+from flowctl.tui.core.background_reads import Link
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.plan_lines import changes_lines, plan_lines
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.panels import TextSheet
+from flowctl.tui.widgets.prompt import Question
+
+_COMMAND = "flowctl apply -"
+"""The command that does the same with the recipe of a draft."""
+
+
+class NetworkEditor:
+    """Edits the draft of the network in the graph."""
+
+    def __init__(self, screen: PartScreen, action_runner: ActionRunner) -> None:
+        self._screen, self._action_runner = screen, action_runner
+        self._read: Draft | None = None
+        """An empty draft of the network that was read last for an edit outside of its graph."""
+        self._read_manager = ""
+        """The recipe file of that network."""
+
+    @property
+    def view(self) -> Graph:
+        """The graph, the only view with these actions."""
+        view = self._screen.view
+        assert isinstance(view, Graph)
+        return view
+
+    @property
+    def is_in_graph(self) -> bool:
+        """Whether the graph is shown."""
+        return isinstance(self._screen.view, Graph)
+
+    @property
+    def network(self) -> str:
+        """The name of the network in the graph; empty if there is none yet."""
+        seen = self.view.snapshot
+        return seen.spec.name if seen else self.view.network
+
+    def draft_of(self, network: str) -> Draft:
+        """Return the draft of a network, or a new one."""
+        seen = self.view.snapshot if self.is_in_graph else None
+        if (draft := self._screen.drafts.of(network)) is not None:
+            return draft
+        if seen is not None and seen.spec.name == network:
+            return drafted.begin(seen.spec, seen.revision)
+        if self._read is not None and self._read.network == network:
+            return self._read
+        return drafted.begin(NetworkSpec(name=network))
+
+    def read_network(
+        self, find: Callable[[Control], tuple[str, str]], then: Callable[[str, str], None]
+    ) -> None:
+        """Read a network for an edit outside of its graph; `find` returns its name and a name for `then`."""
+        screen, view = self._screen, self._screen.view
+
+        def go_on(spec: NetworkSpec, revision: int, manager: str, name: str) -> None:
+            if screen.view is view:
+                self._read, self._read_manager = drafted.begin(spec, revision), manager
+                drafts.follow(screen.drafts, spec, revision)
+                self.attempt(lambda: then(spec.name, name))
+
+        def read(control: Control) -> None:
+            network, name = find(control)
+            try:
+                spec, revision = recipes.present(control, network)
+                manager = recipe_files.source_file(networks.topology(control, network).network)
+            except NotFound:
+                spec, revision, manager = NetworkSpec(name=network), 0, ""
+            screen.call_later(go_on, spec, revision, manager, name)
+
+        screen.threads.submit(read, lambda error: screen.report(_reason(error), Tone.WARN))
+
+    def attempt(self, act: Callable[[], object]) -> None:
+        """Run an edit, unless changes are disabled; report its errors."""
+        screen = self._screen
+        try:
+            if screen.cockpit.readonly:
+                raise Refused("read-only mode: changes are disabled")
+            if screen.stage:
+                raise Refused("concurrency is staged", remedy="apply it, or discard it with Esc")
+            act()
+        except FlowError as error:
+            screen.show_message(_reason(error), Tone.WARN)
+
+    def edit(
+        self,
+        network: str,
+        words: str,
+        change: Edit,
+        item: Item | None = None,
+        begun: Draft | None = None,
+    ) -> None:
+        """Edit the draft of a network, or the one that was `begun`, and move the cursor to an item.
+
+        Raises:
+            RecipeError: the resulting network is invalid.
+        """
+        draft = drafts.edit(begun or self.draft_of(network), words, change)
+        if not self.is_in_graph:
+            self._screen.drafts.keep(draft)
+        elif self.network in ("", network):
+            self._keep(draft, item)
+        else:
+            self._screen.drafts.keep(draft)
+            place = ViewPlace("graph", Target("network", network), item.name if item else "")
+            self._screen.navigation.go(place)
+
+    def _file_warning(self) -> str:
+        """Return that the network is managed by a recipe file, which the draft does not change by itself."""
+        key = self._screen.cockpit.keymap.key_label(self._screen.cockpit.registry["draft.save"])
+        return f"{self.network} is managed by {Path(self._manager()).name}: {key} saves the draft there"
+
+    def _keep(self, draft: Draft, item: Item | None = None) -> None:
+        is_new = self._screen.drafts.of(draft.network) is None
+        try:
+            self._screen.drafts.keep(draft)
+        finally:
+            self.view.draft_changed(item)
+        if is_new and self._manager():
+            self._screen.show_message(self._file_warning(), Tone.WARN)
+
+    # Actions
+
+    def do_draft(self) -> None:
+        """Begin a draft, or list the changes of the present one."""
+        draft = self.view.draft
+        if draft is not None:
+            self._list_changes(draft)
+        elif self.network:
+            self.attempt(lambda: self._keep(self.draft_of(self.network)))
+        else:
+            self._screen.show_message("there is no network yet: add a processor", Tone.WARN)
+
+    def _list_changes(self, draft: Draft) -> None:
+        """Show the changes of a draft at once, and then what they affect in the network."""
+        screen, rows = self._screen, changes_lines(draft.changes)
+        sheet = TextSheet(f"Draft of {draft.network}", rows)
+        screen.open_panel(sheet)
+
+        def show(found: Sequence[Line]) -> None:
+            rows[:] = found
+            if sheet.open:
+                sheet.draw()
+
+        def count(control: Control) -> None:
+            planned = recipes.with_affected(control, drafts.plan(control, draft))
+            screen.call_later(show, plan_lines(planned))
+
+        def on_error(error: FlowError) -> None:
+            screen.call_later(show, [line((_reason(error), Tone.BAD)), *rows])
+
+        screen.threads.submit(count, on_error)
+
+    def do_step_back(self) -> None:
+        """Undo the last edit of the draft."""
+
+        def act() -> None:
+            draft = self.draft_of(self.network)
+            if not draft.steps:
+                raise Refused("the draft has no edits")
+            self._keep(drafted.undo_edit(draft), drafted_graph.restored_item(draft.steps[-1]))
+            self._screen.show_message(f"undone in the draft: {draft.steps[-1].words}")
+
+        self.attempt(act)
+
+    def do_rename(self) -> None:
+        """Ask for the new name of a processor, or of a socket that the draft adds."""
+        self.attempt(self._prompt_new_name)
+
+    def _prompt_new_name(self) -> None:
+        target, draft = self.view.target(), self.draft_of(self.network)
+        assert target is not None, "the action needs one"
+        added = {change.name for change in draft.changes.changes if change.action == "add"}
+        if target.kind == "socket" and target.name not in added:
+            raise Refused(
+                f"socket {target.name} exists in the network, with its messages and records",
+                remedy="add a socket with the new name, and delete this one when it is empty",
+            )
+        before, dot, own = target.name.rpartition(".")
+
+        def on_answer(text: str) -> None:
+            self.attempt(lambda: self._rename(target.name, f"{before}{dot}", text.strip()))
+
+        self._screen.open_prompt(
+            Question(sign=f"rename {target.name} to: ", done=on_answer, start=own)
+        )
+
+    def _rename(self, old: str, before: str, new: str) -> None:
+        check_name(new)
+        if any(f"{before}{new}" == name for name in names_of(self.draft_of(self.network).spec)):
+            raise InvalidInput(f"{before}{new} exists", remedy="choose another name")
+        words, item = f"rename {old} to {before}{new}", Item(f"{before}{new}")
+        draft = self.draft_of(self.network)
+        if any(spec.name == old for spec in draft.start.processors):
+            self._keep(drafted.rename_processor(draft, old, new, words), item)
+        else:
+            self.edit(self.network, words, lambda spec: with_new_name(spec, old, new), item)
+
+    def do_scale_drafted(self, step: int) -> None:
+        """Raise or lower the concurrency of the selected processor in the draft."""
+        target = self.view.target()
+        assert target is not None, "the action needs one"
+        name = target.name
+
+        def change(spec: NetworkSpec) -> NetworkSpec:
+            changed = [
+                replace(processor, concurrency=max(0, processor.concurrency + step))
+                if processor.name == name
+                else processor
+                for processor in spec.processors
+            ]
+            return replace(spec, processors=tuple(changed))
+
+        self.attempt(lambda: self.edit(self.network, f"scale {name} by {step:+}", change))
+
+    def do_delete_drafted(self) -> None:
+        """Delete the marked processors or the selected object in the draft."""
+        marked = [Target("processor", name) for name in sorted(self.view.marked)]
+        targets = [target for target in marked or self.view.targets() if target.kind in _DELETE]
+        if not targets:
+            self._screen.show_message("nothing is selected", Tone.WARN)
+            return
+
+        def change(spec: NetworkSpec) -> NetworkSpec:
+            for target in targets:
+                spec = _DELETE[target.kind](target.name)(spec)
+            return spec
+
+        words = f"delete {first_of([target.name for target in targets])}"
+        self.attempt(lambda: self.edit(self.network, words, change))
+
+    def do_save_draft(self) -> None:
+        """Save the draft in a recipe file, or as a diff of one."""
+        draft = self.draft_of(self.network)
+        draft_saving.prompt_for_file(self._screen, draft, self._manager(), self.attempt)
+
+    def _manager(self) -> str:
+        """Return the recipe file that the network was applied from; empty if there is none."""
+        seen = self.view.snapshot
+        return recipe_files.source_file(seen.live.network) if seen else ""
+
+    # Apply
+
+    def do_apply_draft(self) -> None:
+        """Show what the draft changes, and apply it as one change after a confirmation."""
+        self.attempt(lambda: self.offer(self.network))
+
+    def offer(self, network: str, more: Sequence[Line] = ()) -> None:
+        """Plan the draft of a network, and ask whether to apply it; `more` is shown below the plan."""
+        screen, draft, store = self._screen, self.draft_of(network), self._screen.drafts
+        if draft.is_empty:
+            raise Refused("the draft has no changes")
+        if screen.view.link() is Link.LOST:
+            raise Refused("disconnected: the draft is kept, apply it when the connection is back")
+
+        def plan(control: Control) -> None:
+            planned = recipes.with_affected(control, drafts.plan(control, draft))
+            screen.call_later(decide, planned)
+
+        def decide(planned: Plan) -> None:
+            present = store.of(draft.network)
+            # Another cluster has another store. Changes of other users leave the steps as they are.
+            if screen.drafts is store and present is not None and present.steps == draft.steps:
+                self._decide(present, planned, more)
+            else:
+                words = "not applied: the draft was changed or discarded in the meantime"
+                screen.show_message(words, Tone.WARN)
+
+        def on_error(error: FlowError) -> None:
+            screen.report(f"not applied: {_reason(error)}", Tone.BAD, _COMMAND)
+            screen.call_later(self._explain, error)
+
+        screen.threads.submit(plan, on_error)
+
+    def _explain(self, error: FlowError) -> None:
+        """Show why a draft was not applied, which is often too long for the bottom bar."""
+        rows = [str(problem) for problem in getattr(error, "problems", ())]
+        lines = [line((row, Tone.BAD)) for row in rows or [error.message]]
+        more = [line(""), line(error.remedy)] if error.remedy else []
+        self._screen.open_panel(
+            TextSheet("The draft was not applied", [*lines, *more], "Esc close")
+        )
+
+    def _decide(self, draft: Draft, planned: Plan, more: Sequence[Line]) -> None:
+        screen, guard = self._screen, self._screen.cockpit.guard
+
+        def act(control: Control) -> str:
+            done = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
+            screen.call_later(self._forget, draft)
+            return done
+
+        def apply() -> None:
+            self._action_runner.carry_out(act, _COMMAND)
+
+        notes, trial = [], screen.trials.get(draft.network)
+        if trial and failures(trial.calls):
+            notes.append(line(("the last trial of this draft failed", Tone.BAD)))
+        if self.is_in_graph and self._manager():
+            notes.append(line((self._file_warning(), Tone.WARN)))
+        elif not self.is_in_graph and self._read_manager:
+            words = f"managed by {Path(self._read_manager).name}: change it there, too"
+            notes.append(line((words, Tone.WARN)))
+        kept = line(("If you do not apply it, it stays in the graph as a draft.", Tone.DIM))
+        screen.confirm(
+            [*notes, *plan_lines(planned), *more, kept], apply, guard, "Apply this draft?"
+        )
+
+    def _forget(self, applied: Draft) -> None:
+        """Discard a draft that was applied, with its trial run, unless it was edited in the meantime."""
+        present = self._screen.drafts.of(applied.network)
+        # The graph discards it first if it reads the changed network before this
+        if present is not None and present is not applied:
+            return
+        self._screen.drafts.discard(applied.network)
+        if self.is_in_graph and self.network == applied.network:
+            self.view.end_trial()
+        self._screen.trials.pop(applied.network, None)
+
+
+_DELETE: dict[str, Callable[[str], Edit]] = {
+    "processor": network_edits.without_processor,
+    "socket": network_edits.without_socket,
+    "plug": network_edits.without_plug,
+}
+
+
+def _reason(error: FlowError) -> str:
+    """Return an error with its remedy, or with all problems of a network."""
+    if isinstance(error, RecipeError):
+        return "; ".join(map(str, error.problems))
+    return sentence(error)
+
+
+def check_name(name: str) -> None:
+    """Raise `InvalidInput` if a name is not valid for networks, processors and sockets."""
+    if not re.fullmatch(NAME, name):
+        raise InvalidInput(
+            f'invalid name "{name}"', remedy="a letter, then letters, digits, - and _"
+        )

@@ -1,0 +1,1 @@
+"""Draws networks as graphs, in the shell and the cockpit."""

@@ -1,0 +1,316 @@
+"""`graph`: draw a network as text, or export it to other formats."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime
+from enum import StrEnum
+from types import MappingProxyType
+from typing import Annotated, Any
+
+import typer
+
+from flowctl.cli.frame.completion import complete_network, complete_processor
+from flowctl.cli.frame.flags import Flags, colorful
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, emit_json, emit_styled, json_text, print_message
+from flowctl.cli.frame.session import session_of
+from flowctl.errors import InvalidInput, StateUnavailable
+from flowctl.features.graph.drawing.exports import document, dot, mermaid
+from flowctl.features.graph.drawing.layout import Orient
+from flowctl.features.graph.drawing.picture import PictureOptions, draw
+from flowctl.features.graph.drawing.svg import svg
+from flowctl.features.graph.drawing.wrap import GraphSheet, lines, sheets
+from flowctl.features.graph.services import past_graphs
+from flowctl.features.monitoring.rules.bottleneck import Limit
+from flowctl.features.monitoring.rules.build import Graph, VertexKind
+from flowctl.features.monitoring.rules.live import Overlay
+from flowctl.features.monitoring.services import flow_graphs
+from flowctl.features.monitoring.services.card_numbers import CardMeter
+from flowctl.features.monitoring.services.flow_graphs import GraphSelection, Reading
+from flowctl.model.networks.flow import Topology
+from flowctl.recipe.syntax.times import moment as parsed_time
+from flowctl.render.basics.table import VERSION
+from flowctl.services import object_names
+from flowctl.services.control import Control
+from flowctl.services.networks import networks
+from flowctl.system.polling import poll
+from flowctl.text.formatting import age, clock_time, harmless
+
+app = command_app()
+_PAUSE = 1.0
+
+
+class Form(StrEnum):
+    """Formats of the graph."""
+
+    TEXT = "text"
+    ASCII = "ascii"
+    DOT = "dot"
+    MERMAID = "mermaid"
+    JSON = "json"
+    SVG = "svg"
+
+
+Focus = Annotated[
+    str,
+    typer.Option(
+        "--focus",
+        metavar="PROC",
+        help="Show only this processor and its neighbors.",
+        autocompletion=complete_processor,
+    ),
+]
+Direction = Annotated[
+    Orient | None,
+    typer.Option(
+        "--orient", help="Direction: left to right or top to bottom (default: automatic)."
+    ),
+]
+At = Annotated[
+    str,
+    typer.Option(
+        "--at",
+        metavar="TIME",
+        help="Draw it with its metrics at a past time, such as 03:10, 'yesterday 03:10' or 2h (ago).",
+    ),
+]
+
+
+@app.command(
+    name="graph",
+    epilog="flowctl graph shop --live\nflowctl graph shop --at 03:10",
+)
+def graph(
+    ctx: typer.Context,
+    network: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NETWORK]",
+            help="Network to draw (default: the only one).",
+            autocompletion=complete_network,
+        ),
+    ] = "",
+    output: Annotated[
+        Form | None, typer.Option("-o", "--output", help="Output format (default: text).")
+    ] = None,
+    width: Annotated[
+        int | None,
+        typer.Option(
+            "--width", help="Width in columns; 0: unlimited (default: that of the terminal).", min=0
+        ),
+    ] = None,
+    focus: Focus = "",
+    hops: Annotated[
+        int, typer.Option("--hops", help="With --focus: maximum distance in plugs.", min=0)
+    ] = 1,
+    orient: Direction = None,
+    sockets: Annotated[
+        bool, typer.Option("--sockets", help="Draw a box per socket instead of per processor.")
+    ] = False,
+    live: Annotated[
+        bool,
+        typer.Option("--live", help="Include current metrics; on a terminal, update every second."),
+    ] = False,
+    at: At = "",
+) -> None:
+    """Draw a network as a graph of processors, plugs, and the sends between its tasks."""
+    session = session_of(ctx)
+    selection = GraphSelection(
+        VertexKind.SOCKET if sockets else VertexKind.PROCESSOR, focus=focus, hops=hops
+    )
+    form = output or Form.TEXT
+    options = PictureOptions(
+        width=_width() if width is None else width,
+        orient=orient,
+        ascii=form is Form.ASCII,
+        live=live or bool(at),
+    )
+    if live and at:
+        raise InvalidInput("--live and --at exclude each other", remedy="omit one of them")
+    with session.control() as control:
+        name = object_names.the_network(control, network.removeprefix("network/"))
+        view = View(control, name, selection, options)
+        if moment := parsed_time(at, control.clock.now()):
+            _past(view, moment, form, session.flags)
+        elif live and form in (Form.TEXT, Form.ASCII) and sys.stdout.isatty():
+            _follow(view, session.flags)
+        else:
+            _once(view, form, session.flags)
+
+
+def _width() -> int:
+    """Return the columns of the terminal; 0 for a pipe."""
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
+
+
+class View:
+    """The drawing of a network; its layout changes only with the network or the size of the terminal."""
+
+    def __init__(
+        self, control: Control, name: str, selection: GraphSelection, options: PictureOptions
+    ) -> None:
+        self.control, self.name, self.selection, self.options = control, name, selection, options
+        self._shown: tuple[Graph, PictureOptions] | None = None
+        self._sheets: tuple[GraphSheet, ...] = ()
+        self._meter = CardMeter()
+
+    def topology(self) -> Topology:
+        """Read the network."""
+        return flow_graphs.with_sends(self.control, networks.topology(self.control, self.name))
+
+    def read_metrics(self, topology: Topology) -> Reading | None:
+        """Read the metrics, if they are shown."""
+        return self._meter.measure(self.control, topology) if self.options.live else None
+
+    def sheets(self, topology: Topology, options: PictureOptions) -> tuple[GraphSheet, ...]:
+        """Return the drawing of a network, wrapped if it is wider than the terminal."""
+        shape = flow_graphs.graph(topology, self.selection)
+        if self._shown != (shape, options):
+            seed = {
+                name: at
+                for sheet in self._sheets
+                for name, at in sheet.drawing.layout.order.items()
+            }
+            self._sheets, self._shown = sheets(shape, options, seed), (shape, options)
+        return self._sheets
+
+
+def _once(view: View, form: Form, flags: Flags) -> None:
+    topology = view.topology()
+    reading = view.read_metrics(topology)
+    _draw(view, form, flags, topology, reading.overlay if reading else None)
+    if form in (Form.TEXT, Form.ASCII):
+        for line in _caption(view, reading):
+            print_message(flags, line)
+
+
+def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
+    """Draw a network as it was, and report what is not recorded."""
+    now, found = view.control.clock.now(), past_graphs.measure(view.control, view.name, moment)
+    more = {"at": found.moment, "number": found.version, "unknown": found.unknown}
+    _draw(view, form, flags, found.topology, found.reading.overlay, more)
+    version = f", version {found.version}" if found.version else ""
+    at = f"{clock_time(moment, 'seconds')} ({age(moment, now)} ago)"
+    print_message(flags, f"{view.name} at {at}{version}")
+    if limit := found.reading.limit:
+        print_message(flags, f"{limit.processor} limited {view.name}: {limit.reason}")
+    for item in found.unknown:
+        print_message(flags, f"not recorded: {item}")
+
+
+def _draw(
+    view: View,
+    form: Form,
+    flags: Flags,
+    topology: Topology,
+    overlay: Overlay | None,
+    more: Mapping[str, Any] = MappingProxyType({}),
+) -> None:
+    """Write a network in one of the formats; `more` are further keys of its JSON."""
+    shape = flow_graphs.graph(topology, view.selection)
+    match form:
+        case Form.DOT:
+            emit(dot(shape))
+        case Form.MERMAID:
+            emit(mermaid(shape))
+        case Form.JSON:
+            found = {"version": VERSION, "kind": "graph", **document(shape, overlay), **more}
+            emit_json(json_text(found))
+        case Form.SVG:
+            emit(svg(draw(shape, view.options), overlay))
+        case Form.TEXT | Form.ASCII:
+            picture = lines(view.sheets(topology, view.options), overlay)
+            emit_styled("".join(f"{line}\n" for line in _colorize(picture, flags)))
+
+
+_TINTS = (
+    (re.compile("[┄┆]+"), "31"),
+    (re.compile("[╌╎]+"), "36"),
+    (re.compile(r"✗(?: \w[\w.]*)+"), "1;31"),
+    (re.compile(r"[▲◌↻‖](?: \w[\w./]*)+"), "33"),
+    (re.compile(r"●(?: \w+)+"), "32"),
+)
+"""Colors of error plugs, of plugs that lead back, and of states and troubles; shapes and texts show the same."""
+
+
+def _colorize(lines: Iterable[str], flags: Flags) -> list[str]:
+    plain = [harmless(line) for line in lines]
+    return [_colorize_line(line) for line in plain] if colorful(flags.color) else plain
+
+
+def _colorize_line(line: str) -> str:
+    for pattern, color in _TINTS:
+        line = pattern.sub(f"\x1b[{color}m\\g<0>\x1b[0m", line)
+    return line
+
+
+def _caption(view: View, reading: Reading | None) -> Iterator[str]:
+    """Yield the lines below a drawing."""
+    if reading is None:
+        return
+    if not reading.broker:
+        yield "the broker is unreachable: queue depths are unknown"
+    if limit := reading.limit:
+        yield f"{limit.processor} limits {view.name}: {limit.reason}"
+        yield _advice(limit)
+
+
+def _advice(limit: Limit) -> str:
+    if limit.stuck:
+        return f"try: flowctl why {limit.processor}"
+    if limit.enough or limit.idle or limit.rated:
+        return limit.advice
+    return f"{limit.advice}: flowctl scale {limit.processor}={limit.concurrency}"
+
+
+def _follow(view: View, flags: Flags) -> None:
+    """Update the drawing every second until Ctrl-C."""
+    shown = ""
+    with _screen():
+        for _ in poll(_PAUSE):
+            try:
+                shown = frame(view, flags)
+                emit_styled(shown)
+            except StateUnavailable as error:
+                emit_styled(
+                    f"{shown}\r\n{harmless(error.message)}: the graph is not up to date\x1b[K"
+                )
+            sys.stdout.flush()
+
+
+def frame(view: View, flags: Flags) -> str:
+    """Return the text that shows one live drawing in a terminal."""
+    columns, rows = shutil.get_terminal_size()
+    options = PictureOptions(
+        width=view.options.width or columns,
+        height=rows - 4,
+        orient=view.options.orient,
+        ascii=view.options.ascii,
+        live=True,
+        rows=5,
+    )
+    topology = view.topology()
+    reading = view.read_metrics(topology)
+    shown = lines(view.sheets(topology, options), reading.overlay if reading else None)
+    head = f"{view.name}  {clock_time(view.control.clock.now())}  (press Ctrl-C to stop)"
+    picture = [line[:columns] for line in shown]
+    # The texts are above the drawing, which may be taller than the screen.
+    caption = [*_caption(view, reading), "", ""][:2]
+    frame = [head, *map(harmless, caption), "", *_colorize(picture, flags)][:rows]
+    return "\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in frame) + "\x1b[J"
+
+
+@contextmanager
+def _screen() -> Iterator[None]:
+    """Use the alternate screen of the terminal, and restore the normal one."""
+    emit_styled("\x1b[?1049h\x1b[?25l\x1b[?7l")
+    try:
+        yield
+    finally:
+        emit_styled("\x1b[?7h\x1b[?25h\x1b[?1049l")
+        sys.stdout.flush()

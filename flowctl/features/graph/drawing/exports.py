@@ -1,0 +1,113 @@
+"""Exports of a graph: Graphviz, Mermaid, JSON."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from msgspec import structs
+
+from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
+from flowctl.features.monitoring.rules.live import Overlay
+from flowctl.model.synonyms import by_stored_name
+from flowctl.text.formatting import printable
+
+
+def dot(graph: Graph) -> str:
+    """Return a graph in the DOT language of Graphviz.
+
+    >>> print(dot(Graph(name="shop", vertices=(), edges=())))
+    digraph "shop" {
+      rankdir=LR;
+      node [shape=box];
+    }
+    <BLANKLINE>
+    """
+    lines = [f"digraph {_quote(graph.name)} {{", "  rankdir=LR;", "  node [shape=box];"]
+    for number, (group, vertices) in enumerate(_group_vertices(graph).items()):
+        if group:
+            lines.append(f"  subgraph cluster_{number} {{ label={_quote(group)};")
+        for vertex in vertices:
+            label = "\\n".join([_escape(text) for text in (vertex.name, *vertex.rows)])
+            note = f", tooltip={_quote(printable(vertex.note))}" if vertex.note else ""
+            lines.append(f'  {_quote(vertex.name)} [label="{label}"{note}];')
+        if group:
+            lines.append("  }")
+    for edge in graph.edges:
+        ends = f"{_quote(edge.source)} -> {_quote(edge.target)}"
+        lines.append(f"  {ends} [label={_quote(edge.title)}{_style(edge)}];")
+    return "\n".join([*lines, "}", ""])
+
+
+def _group_vertices(graph: Graph) -> dict[str, list[Vertex]]:
+    """Return the vertices by their group, first those without one."""
+    found: dict[str, list[Vertex]] = {"": []}
+    for vertex in graph.vertices:
+        found.setdefault(vertex.group, []).append(vertex)
+    return found
+
+
+def _style(edge: Edge) -> str:
+    if not edge.is_plug:
+        return ", style=dotted, arrowhead=open"
+    return ", style=dotted" if edge.error else ", style=dashed" if edge.cycle else ""
+
+
+def _quote(text: str) -> str:
+    return f'"{_escape(text)}"'
+
+
+def _escape(text: str) -> str:
+    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ")
+
+
+def mermaid(graph: Graph) -> str:
+    """Return a graph for Mermaid; vertices are numbered, as their names may be keywords.
+
+    >>> print(mermaid(Graph(name="shop", vertices=(), edges=())))
+    flowchart LR
+    <BLANKLINE>
+    """
+    number = {vertex.name: f"v{n}" for n, vertex in enumerate(graph.vertices)}
+    lines = ["flowchart LR"]
+    for place, (group, vertices) in enumerate(_group_vertices(graph).items()):
+        if group:
+            lines.append(f'  subgraph g{place}["{_entities(group)}"]')
+        for vertex in vertices:
+            label = "<br>".join([_entities(text) for text in (vertex.name, *vertex.rows)])
+            lines.append(f'  {number[vertex.name]}["{label}"]')
+        if group:
+            lines.append("  end")
+    lines += [f"  {number[e.source]} {_arrow(e)} {number[e.target]}" for e in graph.edges]
+    return "\n".join([*lines, ""])
+
+
+def _arrow(edge: Edge) -> str:
+    arrow = "-.-o" if not edge.is_plug else "-.->" if edge.error else "-->"
+    return f'{arrow}|"{_entities(edge.title)}"|' if edge.title else arrow
+
+
+def _entities(text: str) -> str:
+    """Return a text with all special characters of Mermaid escaped."""
+    return re.sub(r"[^\w .+/=-]", lambda found: f"#{ord(found[0])};", text)
+
+
+def document(graph: Graph, overlay: Overlay | None = None) -> dict[str, Any]:
+    """Return a graph as plain values, with measurements if given."""
+    vertices = [structs.asdict(vertex) for vertex in graph.vertices]
+    edges = [structs.asdict(edge) for edge in graph.edges]
+    if overlay is not None:
+        for vertex in vertices:
+            numbers = overlay.of(vertex["name"])
+            vertex["live"] = by_stored_name(numbers) if numbers else None
+        for edge in edges:
+            edge["live"] = _plug(overlay, edge["name"])
+    return {"name": graph.name, "vertices": vertices, "edges": edges}
+
+
+def _plug(overlay: Overlay, name: str) -> dict[str, Any] | None:
+    numbers = overlay.plugs.get(name)
+    if numbers is None:
+        return None
+    found = structs.asdict(numbers) | {"trend": numbers.trend.name.lower()}
+    return found | {"drains_in": numbers.drains_in, "full_in": numbers.fills_in}

@@ -1,0 +1,205 @@
+"""Chooses the direction and the sizes of cards and labels: the largest that fit the available space."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from flowctl.features.graph.drawing.labels import Level, label_width
+from flowctl.features.graph.drawing.layout import (
+    Layout,
+    LayoutMetrics,
+    OrderedPart,
+    Orient,
+    lay_out,
+)
+from flowctl.features.monitoring.rules.build import Graph, Vertex
+from flowctl.features.monitoring.rules.tasks import title_widths
+
+
+class PictureOptions(Struct, frozen=True, kw_only=True):
+    """How to draw a picture."""
+
+    width: int = 0
+    """Available columns; 0 for no limit."""
+    height: int = 0
+    """Available rows; 0 for no limit."""
+    orient: Orient | None = None
+    """The direction of reading; None for the one that fits best."""
+    ascii: bool = False
+    live: bool = False
+    """Whether to reserve space for numbers."""
+    level: Level | None = None
+    """Detail of edge labels; None for as much as fits."""
+    line: bool | None = None
+    """Whether cards have only one line; None for what fits."""
+    rows: int = 3
+    """Maximum lines of measurements on a card."""
+    columns: int = 0
+    """As in `Choice`; 0 for the largest that fits."""
+    spread: bool = False
+    """Whether cards move apart to use the available space."""
+
+
+class Choice(NamedTuple):
+    """A way to draw a graph."""
+
+    orient: Orient
+    level: Level
+    columns: int = 0
+    """The width of live cards; in those of one line, that of the state."""
+    line: bool = False
+    """Cards of one line, placed as close as possible."""
+    rows: int = 1
+    """The lines of measurements on a card."""
+
+
+_LR, _TB = Orient.LR, Orient.TB
+_FULL, _SHORT, _RATE, _NONE = Level
+_LIVE = (
+    Choice(_LR, _FULL, 30), Choice(_LR, _FULL, 26), Choice(_LR, _SHORT, 24), Choice(_LR, _SHORT, 21),
+    Choice(_LR, _RATE, 21), Choice(_LR, _RATE, 20), Choice(_LR, _SHORT, 17), Choice(_LR, _RATE, 16),
+    Choice(_TB, _SHORT, 27), Choice(_TB, _RATE, 21), Choice(_TB, _RATE, 17),
+    Choice(_LR, _NONE, 20), Choice(_LR, _NONE, 16), Choice(_LR, _NONE, 14), Choice(_TB, _NONE, 15),
+    Choice(_TB, _SHORT, 19, True), Choice(_TB, _RATE, 13, True), Choice(_LR, _NONE, 12, True),
+    Choice(_TB, _RATE, 9, True), Choice(_TB, _NONE, 9, True),
+    Choice(_LR, _NONE, 0, True), Choice(_TB, _RATE, 0, True), Choice(_TB, _NONE, 0, True),
+)  # fmt: skip
+"""The most detailed first. The words of the state are the last to go; its sign always stays."""
+_NARROW_TASKS = Choice(_LR, _NONE, 12)
+"""The last choice with figures; those of tasks need fewer columns than the state of a processor."""
+_STILL = (
+    Choice(_LR, _FULL), Choice(_LR, _SHORT), Choice(_TB, _SHORT), Choice(_TB, _SHORT, line=True),
+    Choice(_LR, _NONE), Choice(_TB, _NONE), Choice(_TB, _NONE, line=True), Choice(_LR, _NONE, line=True),
+)  # fmt: skip
+_COLUMNS_PER_ROW = 4
+"""Keeps narrow cards from becoming tall."""
+_MOST_STRETCH = {_LR: 24, _TB: 2}
+_MOST_APART = {_LR: 3, _TB: 4}
+
+
+def best_layout(
+    graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
+) -> tuple[Choice, Layout]:
+    """Return the first choice that fits; if none does, the first that is narrow enough, or the narrowest."""
+    choices = list(dict.fromkeys(_choices(graph, options)))
+    for choice in choices:
+        if layout := _fitted(parts, _metrics(graph, options, choice), options):
+            return _enlarge(graph, parts, options, choice, layout)
+    least = [choice for choice in choices if choice.level is choices[-1].level][-3:]
+    found = [(choice, lay_out(parts, _metrics(graph, options, choice))) for choice in least]
+    return min(found, key=lambda pair: max(pair[1].width, options.width))
+
+
+def _choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
+    is_limited = bool(options.width or options.height)
+    known = _LIVE if options.live else _STILL
+    if options.live and graph.of_tasks:
+        known = tuple(sorted((*known, _NARROW_TASKS), key=lambda choice: choice.line))
+    for choice in known:
+        is_allowed = (
+            is_limited or not choice.line if options.line is None else choice.line is options.line
+        )
+        if is_allowed and options.orient in (None, choice.orient):
+            columns = options.columns or choice.columns
+            yield choice._replace(level=options.level or choice.level, columns=columns)
+
+
+def _enlarge(
+    graph: Graph,
+    parts: Sequence[OrderedPart],
+    options: PictureOptions,
+    choice: Choice,
+    layout: Layout,
+) -> tuple[Choice, Layout]:
+    """Give the remaining space to the lines of cards, and then to the distances between cards."""
+    most = min(options.rows, max(3, choice.columns // _COLUMNS_PER_ROW))
+    for rows in range(most, 1, -1) if options.live and not choice.line else ():
+        taller = choice._replace(rows=rows)
+        if found := _fitted(parts, _metrics(graph, options, taller), options):
+            choice, layout = taller, found
+            break
+    if not options.spread:
+        return choice, layout
+    metrics, is_flat = _metrics(graph, options, choice), choice.orient is _LR
+    layers = max((len(part.mesh.layers) for part in parts), default=1)
+    free = options.width - layout.width if is_flat else options.height - layout.height
+    share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
+    stretch = max(0, min(share, _MOST_STRETCH[choice.orient]))
+    # Labels on horizontal lines can use the additional length.
+    label = stretch * 2 // 3 if is_flat and metrics.label else 0
+    metrics = replace(metrics, label=metrics.label + label, stretch=stretch - label)
+    # A margin remains around cards that moved apart.
+    inner = replace(options, height=options.height - 2) if is_flat else options
+    for apart in range(_MOST_APART[choice.orient], -1, -1):
+        if found := _fitted(parts, replace(metrics, apart=apart), inner if apart else options):
+            return choice, found
+    return choice, layout
+
+
+def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
+    titles = title_widths(graph)
+    cards = {
+        vertex.name: _live_size(vertex, choice, titles[vertex.name])
+        if options.live
+        else _still_size(vertex, choice)
+        for vertex in graph.vertices
+    }
+    if (
+        choice.line and choice.level is _SHORT and options.live and choice.orient is _TB
+    ):  # aligned like a table
+        cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
+    return LayoutMetrics(
+        orient=choice.orient,
+        cards=cards,
+        label=label_width(graph, choice.level, live=options.live, flat=choice.orient is _LR),
+        dense=choice.line,
+        centred=options.live and not choice.line,
+        width=options.width,
+        as_table=graph.of_tasks and choice.line and choice.orient is _TB,
+    )
+
+
+def _still_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
+    texts = [vertex.name] if choice.line else [vertex.name, *vertex.rows]
+    return max(map(len, texts)) + 4, 1 if choice.line and choice.orient is _TB else len(texts) + 2
+
+
+def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, int]:
+    name = len(vertex.title)
+    if not choice.line:
+        longest = max([name + 2, *map(len, vertex.rows)])
+        return max(choice.columns, longest + 4), choice.rows + len(vertex.rows) + 2
+    # Horizontal lines need a box, as each has a row of its own.
+    return (
+        (max(choice.columns, name + 4), 3)
+        if choice.orient is _LR
+        else (title_width + 5 + choice.columns, 1)
+    )
+
+
+def _fitted(
+    parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
+) -> Layout | None:
+    """Return the layout if it fits. A lower bound of its size saves most of the layouts that do not."""
+
+    def fits(width: int, height: int) -> bool:
+        return width <= (options.width or width) and height <= (options.height or height)
+
+    if not all(fits(*_least_size(part, metrics)) for part in parts):
+        return None
+    layout = lay_out(parts, metrics)
+    return layout if fits(layout.width, layout.height) else None
+
+
+def _least_size(part: OrderedPart, metrics: LayoutMetrics) -> tuple[int, int]:
+    cards, real = [metrics.cards[name] for name in part.names], part.mesh.real
+    layers = [[cards[item] if item < real else (1, 1) for item in row] for row in part.mesh.layers]
+    widths, heights = ([[size[side] for size in row] for row in layers] for side in (0, 1))
+    gaps = len(layers) - 1
+    if metrics.orient is _LR:
+        return sum(map(max, widths)) + gaps * (3 + metrics.label), max(map(sum, heights))
+    return max(sum(row) + len(row) - 1 for row in widths), sum(map(max, heights)) + gaps

@@ -1,0 +1,374 @@
+"""The layout: positions of cards and lines, in cells of a terminal.
+
+This module is the entry point. The engine (layering, order, place, edge_tracks) is our own, because
+engines for pixels do not guarantee that a cell belongs to one line only, except where two cross at
+a right angle; that labels have reserved space; and that the order of an earlier picture is kept.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+
+from msgspec import Struct, structs
+
+from flowctl.features.graph.drawing.edge_tracks import route
+from flowctl.features.graph.drawing.frames import Area, Frame, Opened, frames
+from flowctl.features.graph.drawing.layering import Mesh, build_mesh, edges_to_reverse, layers_of
+from flowctl.features.graph.drawing.order import arrange, bring_together, crossings
+from flowctl.features.graph.drawing.place import Places, place_mesh
+from flowctl.features.monitoring.rules.build import Edge, Graph
+
+
+class Orient(StrEnum):
+    """The direction of reading."""
+
+    LR = "lr"
+    TB = "tb"
+
+
+class Point(Struct, frozen=True, array_like=True):
+    """A cell."""
+
+    x: int
+    y: int
+
+
+class Box(Struct, frozen=True, kw_only=True):
+    """The position of a card."""
+
+    x: int
+    y: int
+    width: int
+    height: int
+
+
+class Wire(Struct, frozen=True, kw_only=True):
+    """A line: the cell beside its source, its corners, the cell of its arrow head."""
+
+    points: tuple[Point, ...]
+    label: Point
+    """Where its label begins."""
+    back: bool
+    """Whether it runs against the direction of reading."""
+
+
+class LayoutMetrics(Struct, frozen=True, kw_only=True):
+    """Parameters of a layout: sizes of cards, space for labels, direction."""
+
+    orient: Orient
+    cards: dict[str, tuple[int, int]]
+    """Columns and rows of the card of every vertex."""
+    label: int = 0
+    """Cells reserved for each edge label; 0 for none."""
+    dense: bool = False
+    """Whether cards and layers are placed as close as possible."""
+    width: int = 0
+    """Maximum columns, if possible; 0 for no limit."""
+    centred: bool = False
+    """Whether the middles of connected cards are aligned; large cards look scattered otherwise."""
+    stretch: int = 0
+    """Additional cells between layers."""
+    apart: int = 0
+    """Additional units between the cards of a layer: rows, or pairs of columns."""
+    as_table: bool = False
+    """Whether cards without edges follow the others, in rows without gaps."""
+
+
+class Layout(Struct, frozen=True, kw_only=True):
+    """A graph with positions."""
+
+    orient: Orient
+    width: int
+    height: int
+    boxes: dict[str, Box]
+    wires: dict[str, Wire]
+    label: int
+    order: dict[str, float]
+    """Passed to the next layout to keep the order."""
+    crossings: int
+    frames: tuple[Frame, ...] = ()
+    """The frames of groups; their lines are beside their areas."""
+
+
+class OrderedPart(Struct, frozen=True):
+    """A connected part with its order, independent of sizes and direction."""
+
+    names: list[str]
+    edges: list[Edge]
+    back: set[int]
+    mesh: Mesh
+    groups: dict[str, str]
+    """The group of each vertex that has one."""
+
+
+def skeletons(graph: Graph, seed: Mapping[str, float] | None = None) -> list[OrderedPart]:
+    """Return the connected parts of a graph, layered and ordered; `seed` is an earlier order."""
+    groups = {vertex.name: vertex.group for vertex in graph.vertices if vertex.group}
+    return [_skeleton(names, edges, seed or {}, groups) for names, edges in parts(graph)]
+
+
+def parts(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
+    """Return the connected parts of a graph: the names of the vertices, and the edges."""
+    home = {vertex.name: vertex.name for vertex in graph.vertices}
+
+    def find(name: str) -> str:
+        while home[name] != name:
+            home[name] = home[home[name]]
+            name = home[name]
+        return name
+
+    for edge in graph.edges:
+        home[find(edge.source)] = find(edge.target)
+    found: dict[str, tuple[list[str], list[Edge]]] = {}
+    for vertex in graph.vertices:
+        found.setdefault(find(vertex.name), ([], []))[0].append(vertex.name)
+    for edge in graph.edges:
+        found[find(edge.source)][1].append(edge)
+    return list(found.values())
+
+
+def _skeleton(
+    names: list[str], edges: list[Edge], seed: Mapping[str, float], groups: Mapping[str, str]
+) -> OrderedPart:
+    number = {name: index for index, name in enumerate(names)}
+    pairs = [(number[edge.source], number[edge.target]) for edge in edges]
+    back = edges_to_reverse(len(names), pairs, {i for i, edge in enumerate(edges) if edge.cycle})
+    pairs = [(b, a) if index in back else (a, b) for index, (a, b) in enumerate(pairs)]
+    mesh = build_mesh(layers_of(len(names), pairs), pairs)
+    arrange(mesh, {number[name]: seed[name] for name in names if name in seed})
+    own = {name: groups[name] for name in names if name in groups}
+    if own:
+        bring_together(mesh, {number[name]: group for name, group in own.items()})
+    return OrderedPart(names, edges, back, mesh, own)
+
+
+def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
+    """Return the positions of all cards and lines."""
+    done = [_Part(part, metrics) for part in parts]
+    cells = [part for part in done if metrics.as_table and not part.part.edges]
+    done = [part for part in done if part.part.edges or not cells] + cells
+    limit = metrics.width or max([part.width for part in done], default=0)
+    boxes: dict[str, Box] = {}
+    wires: dict[str, Wire] = {}
+    order: dict[str, float] = {}
+    x = y = width = height = 0
+    for part in done:
+        is_cell = bool(cells) and not part.part.edges
+        starts_table = len(cells) > 1 and part is cells[0]
+        if x and (starts_table or x + part.width > limit):
+            x = 0
+            y = height if is_cell and part is not cells[0] else height + 1
+        boxes.update(part.boxes(x, y))
+        wires.update(part.wires(x, y))
+        order.update(part.order(y if part.flat else x // 2))
+        width, height = max(width, x + part.width), max(height, y + part.height)
+        x += part.width + (1 if is_cell else 3)
+    layout = Layout(
+        orient=metrics.orient,
+        width=width,
+        height=height,
+        boxes=boxes,
+        wires=wires,
+        label=metrics.label,
+        order=order,
+        crossings=sum(crossings(part.mesh) for part in parts),
+    )
+    groups = {name: group for part in parts for name, group in part.groups.items()}
+    return _add_frames(layout, parts, groups) if groups else layout
+
+
+def _add_frames(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[str, str]) -> Layout:
+    """Return a layout with frames around groups, for which it gets longer lines."""
+    found = frames({name: _area(box) for name, box in layout.boxes.items()}, groups)
+    across = Opened((frame.area.left, frame.area.right) for frame in found)
+    down = Opened((frame.area.top, frame.area.bottom) for frame in found)
+
+    def move_area(area: Area) -> Area:
+        left, top, right, bottom = area
+        return Area(across.at(left), down.at(top), across.at(right), down.at(bottom))
+
+    areas = {name: move_area(_area(box)) for name, box in layout.boxes.items()}
+    placed = tuple(structs.replace(frame, area=move_area(frame.area)) for frame in found)
+    wires = {}
+    for edge in (edge for part in parts for edge in part.edges):
+        wire = layout.wires[edge.name]
+        way = [Point(across.at(point.x), down.at(point.y)) for point in wire.points]
+        ends = areas[edge.source], areas[edge.target]
+        wires[edge.name] = Wire(
+            points=_reattach(way, *ends, layout.orient, back=wire.back),
+            label=Point(across.at(wire.label.x), down.at(wire.label.y)),
+            back=wire.back,
+        )
+    return structs.replace(
+        layout,
+        width=max([across.at(layout.width - 1), *(frame.area.right + 1 for frame in placed)]) + 1,
+        height=max([down.at(layout.height - 1), *(frame.area.bottom + 1 for frame in placed)]) + 1,
+        boxes={name: _box_of(area) for name, area in areas.items()},
+        wires=wires,
+        frames=placed,
+    )
+
+
+def _area(box: Box) -> Area:
+    return Area(box.x, box.y, box.x + box.width - 1, box.y + box.height - 1)
+
+
+def _box_of(area: Area) -> Box:
+    width, height = area.right - area.left + 1, area.bottom - area.top + 1
+    return Box(x=area.left, y=area.top, width=width, height=height)
+
+
+def _reattach(
+    way: list[Point], source: Area, target: Area, orient: Orient, *, back: bool
+) -> tuple[Point, ...]:
+    """Return a line whose ends are beside its cards again."""
+    first, last = (target, source) if back else (source, target)
+    start, end = (way[-1], way[0]) if back else (way[0], way[-1])
+    if orient is Orient.LR:
+        start, end = Point(first.right + 1, start.y), Point(last.left - 1, end.y)
+    else:
+        start, end = Point(start.x, first.bottom + 1), Point(end.x, last.top - 1)
+    ends = (end, start) if back else (start, end)
+    return (ends[0], *way[1:-1], ends[1])
+
+
+class _Part:
+    """One connected part, with its own corner as origin.
+
+    `main` runs with the layers, `cross` along them.
+    """
+
+    def __init__(self, part: OrderedPart, metrics: LayoutMetrics) -> None:
+        self.part, self.metrics = part, metrics
+        self.flat = metrics.orient is Orient.LR
+        mesh = part.mesh
+        self.cards = [metrics.cards[name] for name in part.names]
+        self.places = self._place()
+        self.depth = [self._depth(layer) for layer in mesh.layers]
+        self.start = [0]
+        self.head: list[int] = []
+        self.moves: list[list[tuple[int, int]]] = [[] for _ in mesh.upper]
+        for number, layer in enumerate(mesh.layers[:-1]):
+            self._open_gap(number, [s for item in layer for s in mesh.below[item]])
+        length = self.start[-1] + self.depth[-1]
+        breadth = self._breadth()
+        self.width, self.height = (length, breadth) if self.flat else (breadth, length)
+
+    def _place(self) -> Places:
+        mesh, label = self.part.mesh, self.metrics.label
+        extent = [1] * len(mesh.upper)
+        if self.flat:
+            sizes = [rows for _, rows in self.cards]
+        else:
+            sizes = [columns // 2 + 1 for columns, _ in self.cards]
+            for chain in mesh.chains:
+                extent[chain[-1]] = (label + 4) // 2 if label else 1
+        gap = 0 if self.metrics.dense and not self.flat else 1
+        gap += self.metrics.apart
+        limit = 0 if self.flat else (self.metrics.width + 1) // 2
+        return place_mesh(mesh, sizes, extent, gap, limit, centred=self.metrics.centred)
+
+    def _depth(self, layer: list[int]) -> int:
+        side = 0 if self.flat else 1
+        return max(self.cards[item][side] for item in layer if item < self.part.mesh.real)
+
+    def _breadth(self) -> int:
+        places, mesh = self.places, self.part.mesh
+        units = max(a + b for a, b in zip(places.start, places.size, strict=True))
+        moved = [place for moves in self.moves for _, place in moves]
+        units = max([units, *[place + 1 for place in moved]])
+        wide = max((self._label_end(s[-1]) for s in mesh.chains), default=0)
+        return units if self.flat else max(2 * units - 1, wide)
+
+    def _label_end(self, segment: int) -> int:
+        return 2 * self.places.below(self.part.mesh, segment) + 2 + self.metrics.label
+
+    def _open_gap(self, number: int, segments: list[int]) -> None:
+        """Route the lines between a layer and the next, and return the space they need."""
+        mesh, places = self.part.mesh, self.places
+        ends = [(places.above(mesh, s), places.below(mesh, s)) for s in segments]
+        moves, tracks = route(ends)
+        for segment, found in zip(segments, moves, strict=True):
+            self.moves[segment] = found
+        head, tail = self._head(segments), self._tail(segments)
+        stretch = self.metrics.stretch
+        head, tail = head + stretch // 2, tail + stretch - stretch // 2
+        self.head.append(head)
+        tracks = max(2 * tracks - 1, 0) if self.flat else tracks
+        self.start.append(self.start[number] + self.depth[number] + head + tracks + tail)
+
+    def _head(self, segments: list[int]) -> int:
+        if self.flat or not self.metrics.dense:
+            return 1
+        # An arrow head alone looks like a plain line; other kinds need a cell that shows their style.
+        mesh, back, edges = self.part.mesh, self.part.back, self.part.edges
+        starting = [mesh.edge[s] for s in segments if mesh.upper[s] < mesh.real]
+        odd = (
+            index in back or edges[index].error or not edges[index].is_plug for index in starting
+        )
+        return int(any(odd))
+
+    def _tail(self, segments: list[int]) -> int:
+        if not self.flat:
+            return 1
+        mesh, label = self.part.mesh, self.metrics.label
+        return label + 3 if label and any(mesh.lower[s] < mesh.real for s in segments) else 2
+
+    def order(self, offset: int) -> dict[str, float]:
+        """Return the order of the vertices, for the next layout."""
+        start = self.places.start
+        return {name: offset + start[item] for item, name in enumerate(self.part.names)}
+
+    def boxes(self, x: int, y: int) -> dict[str, Box]:
+        """Return the cards, moved to a place."""
+        found = {}
+        for number, layer in enumerate(self.part.mesh.layers):
+            for item in layer:
+                if item < self.part.mesh.real:
+                    found[self.part.names[item]] = self._box(item, number, x, y)
+        return found
+
+    def _box(self, item: int, layer: int, x: int, y: int) -> Box:
+        main, cross, size = self.start[layer], self.places.start[item], self.places.size[item]
+        if self.flat:
+            return Box(x=x + main, y=y + cross, width=self.depth[layer], height=size)
+        return Box(x=x + 2 * cross, y=y + main, width=2 * size - 1, height=self.cards[item][1])
+
+    def wires(self, x: int, y: int) -> dict[str, Wire]:
+        """Return the lines, moved to a place."""
+        layer_of = {item: n for n, layer in enumerate(self.part.mesh.layers) for item in layer}
+        return {
+            edge.name: self._wire(index, layer_of, x, y)
+            for index, edge in enumerate(self.part.edges)
+        }
+
+    def _wire(self, index: int, layer_of: dict[int, int], x: int, y: int) -> Wire:
+        mesh, places = self.part.mesh, self.places
+        chain = mesh.chains[index]
+        layer = layer_of[mesh.upper[chain[0]]]
+        deep = self.depth[layer] if self.flat else self.cards[mesh.upper[chain[0]]][1]
+        cross = places.above(mesh, chain[0])
+        way = [(self.start[layer] + deep, cross)]
+        for segment in chain:
+            way += self._corners(segment, layer, cross)
+            cross, layer = places.below(mesh, segment), layer + 1
+        end = self.start[layer] - 1
+        way.append((end, cross))
+        points = [Point(x + a, y + b) if self.flat else Point(x + 2 * b, y + a) for a, b in way]
+        last, back = points[-1], index in self.part.back
+        label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)
+        return Wire(
+            points=tuple(reversed(points) if back else points),
+            label=label if self.flat else Point(last.x + 2, last.y),
+            back=back,
+        )
+
+    def _corners(self, segment: int, layer: int, cross: int) -> list[tuple[int, int]]:
+        base = self.start[layer] + self.depth[layer] + self.head[layer]
+        found = []
+        for track, place in self.moves[segment]:
+            main = base + (2 * track if self.flat else track)
+            found += [(main, cross), (main, place)]
+            cross = place
+        return found

@@ -1,0 +1,154 @@
+"""A network with its draft in one picture: what the draft adds, changes and removes. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.model.networks.flow import (
+    NetworkSpec,
+    Plug,
+    PlugKind,
+    PlugSpec,
+    Processor,
+    Socket,
+    Topology,
+)
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.topology import topology_of
+from flowctl.recipe.changes.change_text import SIGNS
+from flowctl.recipe.changes.diff import Action
+from flowctl.recipe.editing.draft import Draft, DraftEdit, summarize_counts
+from flowctl.render.basics.lines import Line, Span, line
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import one_line
+
+R = TypeVar("R", Processor, Socket, Plug)
+_MARKS: dict[Action, tuple[str, Tone]] = {
+    "add": ("added", Tone.GOOD),
+    "update": ("changed", Tone.NOTE),
+    "remove": ("removed", Tone.BAD),
+}
+
+
+def empty_topology(network: str, now: datetime) -> Topology:
+    """Return the topology of a network that does not exist."""
+    return topology_of(NetworkSpec(name=network), now)
+
+
+def combine(live: Topology, draft: Draft | None) -> Topology:
+    """Return a network as its draft describes it, with the objects that the draft removes."""
+    if draft is None:
+        return live
+    if draft.names:
+        live = _apply_renames(live, draft)
+    drafted = topology_of(_changed_only(live, draft.spec), live.network.created_at)
+    return replace(
+        live,
+        processors=_merge(live.processors, drafted.processors),
+        sockets=_merge(live.sockets, drafted.sockets),
+        plugs=_merge(live.plugs, drafted.plugs),
+    )
+
+
+def _changed_only(live: Topology, spec: NetworkSpec) -> NetworkSpec:
+    """Return a network with only those processors and plugs that are new or differ: each record takes time."""
+    processors = {record.name: record.spec for record in live.processors}
+    plugs = {record.name: record.spec for record in live.plugs}
+    return replace(
+        spec,
+        processors=tuple(item for item in spec.processors if processors.get(item.name) != item),
+        plugs=tuple(item for item in spec.plugs if plugs.get(plug_name(item)) != item),
+    )
+
+
+def _apply_renames(live: Topology, draft: Draft) -> Topology:
+    """Return a network in which renamed processors have their new names."""
+    known = topology_of(draft.start, live.network.created_at)
+
+    def choose(present: Iterable[R], renamed: Iterable[R]) -> tuple[R, ...]:
+        records = {record.name: record for record in present}
+        return tuple(records.get(record.name, record) for record in renamed)
+
+    return replace(
+        live,
+        processors=choose(live.processors, known.processors),
+        sockets=choose(live.sockets, known.sockets),
+        plugs=choose(live.plugs, known.plugs),
+    )
+
+
+def _merge(live: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
+    """Return the records of a network with the specs of its draft."""
+    found = {record.name: record for record in live}
+    for record in drafted:
+        known = found.get(record.name)
+        found[record.name] = replace(known, spec=record.spec) if known else record
+    return tuple(found[name] for name in sorted(found))
+
+
+def marks(draft: Draft) -> dict[Item, Span]:
+    """Return the mark of each object that the draft changes, such as `+ added`."""
+    renamed = {Item(new): Span(f"~ was {old}", Tone.NOTE) for old, new in draft.names.items()}
+    return renamed | {
+        Item(change.name, change.kind == "plug"): Span(f"{SIGNS[change.action]} {word}", tone)
+        for change in draft.changes.changes
+        for word, tone in [_MARKS[change.action]]
+        if change.kind in ("processor", "socket", "plug")
+    }
+
+
+def restored_item(step: DraftEdit) -> Item | None:
+    """Return the processor or socket that exists again after an edit is undone."""
+    if step.renamed:
+        return Item(step.renamed[0])
+    cards = ("processor", "socket")
+    names = [own.name for own in step.differences if own.kind in cards and own.after is None]
+    return Item(min(names)) if names else None
+
+
+def describe_item(draft: Draft, item: Item) -> str:
+    """Return what the draft contains of an object; empty if it does not contain it."""
+    if item.is_edge:
+        plug = next((plug for plug in draft.spec.plugs if plug_name(plug) == item.name), None)
+        if plug is None:
+            return ""
+        argument = f", argument {plug.argument}" if plug.argument else ""
+        gather = f", gathers {plug.gather}" if plug.gather else ""
+        return f"{plug.source} -> {plug.target}, {plug.kind}{argument}{gather}"
+    name = item.name.partition(".")[0]
+    found = next((spec for spec in draft.spec.processors if spec.name == name), None)
+    if found is None:
+        return ""
+    if found.network:
+        return f"network {found.network} as a processor"
+    sockets = ", ".join(socket.name for socket in found.sockets) or "none"
+    return one_line(f"concurrency {found.concurrency}, sockets: {sockets}", 60)
+
+
+def summary(draft: Draft) -> Span:
+    """Return the number of changes of a draft, for the bottom bar."""
+    renamed = f"{len(draft.names)} renamed" if draft.names else ""
+    words = ", ".join(filter(None, (summarize_counts(draft.changes), renamed))) or "no changes"
+    return Span(f" draft: {words} ", Tone.CHIP)
+
+
+def plug_line(plug: PlugSpec) -> Line:
+    """Return the line of a plug in the list of possible ones."""
+    outcome = "result" if plug.kind is PlugKind.RESULT else f"{plug.kind}"
+    if plug.gather:
+        outcome = f"gathered: a list for each call of {plug.gather}"
+    parts = [
+        f"{outcome} of route {plug.route}" if plug.route else outcome,
+        f"as argument {plug.argument}" if plug.argument else "",
+        "(closes a cycle)" if plug.allow_cycle else "",
+    ]
+    arrow = "!>" if plug.kind is PlugKind.ERROR else "->"
+    return line(
+        f"{plug.source} {arrow} ", (plug.target, Tone.NAME),
+        (f"   {' '.join(filter(None, parts))}", Tone.DIM),
+    )  # fmt: skip

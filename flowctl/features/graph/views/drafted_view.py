@@ -1,0 +1,267 @@
+"""The graph of a network with the draft of its user, and what a trial run of it did."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from flowctl.errors import FlowError
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.views import drafted_graph, trial_notes
+from flowctl.features.graph.views.graph_zoom import GraphRequest
+from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
+from flowctl.features.monitoring.rules.live import Overlay
+from flowctl.model.local_run import Trial
+from flowctl.model.networks.flow import NetworkSpec, Topology
+from flowctl.recipe.editing.draft import Draft
+from flowctl.recipe.load.arguments import unfed_arguments
+from flowctl.render.basics.lines import Span, line
+from flowctl.render.basics.text_width import size
+from flowctl.render.basics.tones import Tone
+from flowctl.services.editing import drafts
+from flowctl.services.networks import recipes
+from flowctl.text.formatting import plural
+from flowctl.tui.core.bars import hints_within
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+
+_STAGED = {
+    "draft.apply": "apply", "graph.try": "try", "draft.add": "add", "draft.connect": "connect",
+    "draft.settings": "form", "draft.back": "undo", "back": "discard", "help": "all keys",
+}  # fmt: skip
+"""The actions that the bottom bar names beside a draft, with a word each."""
+_TRIED = {"graph.try": "again", "back": "end the trial", "draft.apply": "apply", "help": "all keys"}
+"""Those beside a trial run."""
+_CARDS = frozenset({"processor", "socket"})
+_SHOWN = 12
+"""Maximum number of edits that the confirmation before a loss lists."""
+
+
+@dataclass(frozen=True)
+class NetworkSnapshot(GraphSnapshot):
+    """A network at one moment, drawn with its draft."""
+
+    live: Topology
+    """The network without the draft."""
+    spec: NetworkSpec
+    """The network as a draft can be based on it, at this revision; 0 if it does not exist."""
+    revision: int
+    draft: Draft | None
+
+
+class DraftedView(GraphView):
+    """A picture of a network in which its user edits and tries a draft."""
+
+    _summary = Span("")
+    _noted: Draft | None = None
+    """The draft that `_notes` and `_summary` describe; the graph is also drawn with each new number."""
+    _notes: Mapping[Item, Span] = {}
+    marked: frozenset[str] = frozenset()
+    """The marked processors."""
+
+    @property
+    def snapshot(self) -> NetworkSnapshot | None:
+        """What was read last."""
+        return self.seen if isinstance(self.seen, NetworkSnapshot) else None
+
+    @property
+    def draft(self) -> Draft | None:
+        """The draft of the network."""
+        return self.snapshot.draft if self.snapshot else None
+
+    @property
+    def trial(self) -> Trial | None:
+        """The trial run of the network."""
+        return self.main_screen.trials.get(self.seen.topology.network.name) if self.seen else None
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the network with its draft, which may be newer than what was read."""
+        seen: NetworkSnapshot = value
+        before = self.main_screen.drafts.of(seen.spec.name)
+        draft = drafts.follow(self.main_screen.drafts, seen.spec, seen.revision)
+        if changes := drafts.describe_merge(before, draft):
+            self.main_screen.show_message(f"merged from the network: {changes}", Tone.NOTE)
+        if draft is not seen.draft:
+            shown = drafted_graph.combine(seen.live, draft)
+            drawn = sketch_graph(
+                shown, self.graph_request(), self.graph_widget.sketch or seen.sketch
+            )
+            seen = replace(seen, topology=shown, sketch=drawn, draft=draft)
+        super().show(seen, stale=stale)
+
+    def draft_changed(self, item: Item | None = None) -> None:
+        """Draw the draft again, with the cursor on an item; a trial run of the former draft is outdated."""
+        self.end_trial()
+        self._pending_item, self.marked = item, frozenset()
+        if self.reading.at is not None:
+            self.display_reading()
+        if self._pending_item is not None and self.hops:  # the item is outside of the drawn part
+            self.hops, self.middle = 0, ""
+            self.redraw()
+            self.go_to(self._pending_item)
+        if self.draft:  # the picture shows it already
+            self.read_later()
+        else:
+            self.read_again()
+
+    def graph_request(self) -> GraphRequest:
+        """Return what is to be drawn: larger cards during a trial run."""
+        return replace(super().graph_request(), noted=self.trial is not None)
+
+    def search(self, text: str) -> None:
+        """Go to a match; a trial run stays highlighted."""
+        super().search(text)
+        if self.trial:
+            self.staged_changed()
+
+    def do_mark_card(self) -> None:
+        """Mark the processor of the selected card, or unmark it."""
+        if target := self.target():
+            self.marked ^= {target.name.partition(".")[0]}
+            self.staged_changed()
+
+    def selected_processors(self) -> list[str]:
+        """Return the marked processors, or else the one of the selected card."""
+        target = self.target()
+        here = [target.name.partition(".")[0]] if target and target.kind in _CARDS else []
+        return sorted(self.marked) or here
+
+    def do_undo(self) -> None:
+        """Undo the last edit of the draft, or else the last change of the user."""
+        if self.draft:
+            self.main_screen.run(self.main_screen.cockpit.registry["draft.back"])
+        else:
+            super().do_undo()
+
+    @property
+    def active_scopes(self) -> frozenset[str]:
+        """With a draft, keys edit it; they do not change the objects of the network."""
+        return self.scopes - {"object"} | {"draft"} if self.draft else self.scopes
+
+    def staged_spans(self) -> list[Span]:
+        """Return the summary of the draft, and its keys."""
+        chips = [trial_notes.summary(self.trial)] if self.trial else []
+        chips += [self._summary] if self.draft else []
+        if not chips:
+            return []
+        words = _TRIED if self.trial else _STAGED
+        if self.trial and self.trial.ending is None:
+            words = {"graph.try": "cancel"}
+        cockpit = self.main_screen.cockpit
+        known = [(cockpit.keymap.key_label(cockpit.registry[name]), words[name]) for name in words]
+        keys = known if self.draft else [key for key in known if key[1] != "apply"]
+        left = self.size.width - sum(size(chip.text) for chip in chips) - 3
+        return [*chips, Span("  "), *hints_within(keys, left)]
+
+    def clear(self) -> bool:
+        """End the search, show all again, remove the notes of a trial run, or else discard the draft."""
+        if super().clear():
+            return True
+        if self.trial:
+            self.end_trial()
+            return True
+        if self.marked:
+            self.marked = frozenset()
+            self.staged_changed()
+            return True
+        if self.draft is None:
+            return False
+        self._discard(self.draft)
+        return True
+
+    def end_trial(self) -> None:
+        """Show the network itself again; a trial that still runs is cancelled."""
+        if self.seen is None or self.trial is None:
+            return
+        if self.trial.ending is None:
+            self.main_screen.run(self.main_screen.cockpit.registry["graph.try"])
+        del self.main_screen.trials[self.seen.topology.network.name]
+        self._searched = ""  # the trial has replaced its matches
+        self.trial_changed()
+
+    def trial_changed(self) -> None:
+        """Show the trial run, with room for it on the cards."""
+        if self.seen and self.seen.sketch.request != self.graph_request():
+            self.redraw()
+        self.staged_changed()
+
+    def _discard(self, draft: Draft) -> None:
+        """Discard the draft; one with several edits or typed code only after a confirmation."""
+        screen = self.main_screen
+
+        def restore() -> None:
+            try:
+                screen.drafts.keep(draft)
+            except FlowError as error:
+                screen.show_message(sentence(error), Tone.WARN)
+            if self.is_attached:
+                self.draft_changed()
+            else:
+                screen.navigation.go(ViewPlace(self.word, Target("network", draft.network)))
+
+        def discard() -> None:
+            screen.drafts.discard(draft.network)
+            if screen.drafts.of(draft.network):
+                words = "not discarded: another cockpit changed the draft, which is shown now"
+                screen.show_message(words, Tone.WARN)
+                self.draft_changed()
+                return
+            key = screen.cockpit.keymap.key_label(screen.cockpit.registry["undo"])
+            again = f"; {key} restores it" if draft.steps else ""
+            screen.show_message(f"draft discarded: nothing was changed{again}")
+            if draft.steps:
+                screen.action_runner.undo_with(restore)
+            self.draft_changed()
+
+        if len(draft.steps) > 1 or draft.has_new_code:
+            lost = [line(f"  {step.words}") for step in draft.steps[-_SHOWN:]]
+            screen.confirm(lost, discard, title=f"Discard {plural(len(draft.steps), 'edit')}?")
+        else:
+            discard()
+
+    def staged_changed(self) -> None:
+        """Mark the processors with staged changes, and what the draft changes."""
+        if self.draft and self.draft is not self._noted:
+            self._noted = self.draft
+            self._notes = drafted_graph.marks(self.draft) | _warnings(self.draft)
+            self._summary = drafted_graph.summary(self.draft)
+        notes = dict(self._notes) if self.draft else {}
+        for processor in self.processors() if self.main_screen.stage else ():
+            staged = self.main_screen.stage.of(processor.address)
+            if staged is not None:
+                notes[Item(processor.name)] = Span(
+                    f"scale {staged.has} → {staged.desired}", Tone.CHIP
+                )
+        self._mark_chosen(notes)
+        self._mark_trial(notes)
+        self.graph_widget.draw()
+
+    def _mark_chosen(self, notes: dict[Item, Span]) -> None:
+        """Show which cards are marked, beside what the draft does to them."""
+        drawn = self.graph_widget.sketch
+        for name in drawn.drawing.layout.boxes if drawn and self.marked else ():
+            if name.partition(".")[0] in self.marked:
+                note = notes.get(Item(name))
+                notes[Item(name)] = Span(f"* {note.text if note else 'marked'}", Tone.CHIP)
+
+    def _mark_trial(self, notes: Mapping[Item, Span]) -> None:
+        """Show what the trial run did instead of other notes; all that it did not reach steps back."""
+        widget, trial = self.graph_widget, self.trial
+        widget.notes = trial_notes.marks(trial) if trial else notes
+        widget.prints = trial_notes.prints(trial) if trial else {}
+        if self.seen:  # numbers of the network would look like part of the trial
+            widget.overlay = Overlay() if trial else self.seen.reading.overlay
+        if trial or widget.only_found:
+            widget.found = frozenset(widget.notes) if trial else frozenset()
+        widget.only_found = trial is not None
+
+
+def _warnings(draft: Draft) -> dict[Item, Span]:
+    """Return a mark for each card of a draft with arguments that no plug fills."""
+    return {
+        Item(name): Span(f"! needs {', '.join(missing)}", Tone.WARN)
+        for socket, missing in unfed_arguments(draft.spec, recipes.source_text).items()
+        for name in (socket, socket.partition(".")[0])
+    }

@@ -1,0 +1,318 @@
+"""The live graph of a network, with navigation, zoom, bottleneck, operations and the draft of its user."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.views import drafted_graph
+from flowctl.features.graph.views.drafted_view import NetworkSnapshot
+from flowctl.features.graph.views.graph_rendering import box_tone
+from flowctl.features.graph.views.graph_zoom import RenderedGraph, Zoom
+from flowctl.features.graph.views.graphview import WALKING, GraphSnapshot, sketch_graph
+from flowctl.features.graph.views.legend import problems
+from flowctl.features.graph.views.panelled_view import PanelledView
+from flowctl.features.graph.views.past import place_at, prompt_for_moment
+from flowctl.features.graph.views.selection_panels import processors_of
+from flowctl.features.monitoring.rules.live import Overlay
+from flowctl.features.monitoring.services.card_numbers import CardMeter
+from flowctl.features.monitoring.services.flow_graphs import Reading, with_sends
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.portable.celery.names import OTHER_TASKS
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.services.networks import networks, recipe_files, recipes
+from flowctl.text.formatting import one_line, plural
+from flowctl.text.short_numbers import amount, rate
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+
+_WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
+_NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
+
+
+def _zoom_words(drawn: RenderedGraph) -> str:
+    """Return the zoom that the user chose, or else the number of tasks of an application."""
+    if drawn.request.zoom is not None:
+        return _WORDS[drawn.zoom]
+    tasks = [card for card in drawn.graph.vertices if not card.name.endswith(f".{OTHER_TASKS}")]
+    return plural(len(tasks), "task") if drawn.graph.of_tasks else ""
+
+
+class Graph(PanelledView):
+    """Processors as boxes and plugs as lines, with their current numbers."""
+
+    word, also = "graph", ("g", "topology")
+    words = "Build and watch a network: queues, bottleneck"
+    key = "3"
+    one_network = takes = True
+    signs = (
+        ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),
+        ("⣀⠔⠒ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
+        ("✗", "dead letters, recent failures, or it cannot start"),
+        ("▲", "all executors busy, bottleneck, or held by its rate limit"),
+        ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
+        ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
+        ("dotted, dashed", "error plug; plug that leads back"),
+        ("faint", "no plug: a task sends or leads to another one, or a canvas calls it"),
+        ("+ ~ -", "added, changed, removed by the draft"),
+        ("✓ ✗ ●", "trial: result, failure, running"),
+    )
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action(
+                "graph.bottleneck", ("b",), "bottleneck: show what limits the flow", Group.GRAPH, "graph",
+                handler=on(Graph, lambda view: view.do_bottleneck()),
+            ),
+            Action(
+                "graph.past", ("T",), "the network at a past time, with its numbers", Group.GRAPH, "graph",
+                handler=on(Graph, lambda view: view.do_past()),
+            ),
+            Action(
+                "processor.retry", ("Q",), "retry all dead letters of the processor", Group.CHANGE, "graph", frozenset({"processor"}),
+                handler=on(Graph, lambda view: view.do_retry()), when=lambda target: bool(target.document.get("dead")),
+            ),
+            *WALKING,
+        )  # fmt: skip
+
+    # Reading
+
+    @property
+    def network(self) -> str:
+        """The selected network; empty if none is selected, then the first one is shown."""
+        about_ = self.place.about
+        if about_ is None:
+            return self.main_screen.network
+        return (
+            about_.name if about_.kind == "network" else about_.network or self.main_screen.network
+        )
+
+    def reader(self) -> Read:
+        """Read the network and its numbers, with a new layout if it has changed."""
+        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
+        kept = self.main_screen.drafts.all()
+        shown = self.snapshot.spec.name if self.snapshot else ""
+        spec, revision = NetworkSpec(name=network or shown), 0
+        meter = CardMeter()
+
+        def read(control: Control) -> NetworkSnapshot:
+            nonlocal last, spec, revision
+            names = [network.name for network in networks.list_networks(control)]
+            known = [*names, *kept]
+            # A network that another user adds must not replace the one that is being edited.
+            name = network or (spec.name if spec.name in known else next(iter(known), ""))
+            live, reading = drafted_graph.empty_topology(name, control.clock.now()), _NO_NUMBERS
+            if name in names or (name and name not in kept):
+                live = with_sends(control, networks.topology(control, name))
+                reading = meter.measure(control, live)
+                if (spec.name, revision) != (name, live.network.revision):
+                    spec, revision = recipes.present(control, name)
+            else:
+                spec, revision = NetworkSpec(name=name), 0
+            draft = kept.get(name)
+            topology = drafted_graph.combine(live, draft)
+            last = sketch_graph(topology, request, last)
+            return NetworkSnapshot(topology, reading, last, len(names), live, spec, revision, draft)
+
+        return read
+
+    # What is under the cursor
+
+    @property
+    def recipe(self) -> str:
+        """The name of the recipe file that manages the network; empty if there is none."""
+        return (
+            Path(recipe_files.source_file(self.snapshot.live.network)).name if self.snapshot else ""
+        )
+
+    def target(self) -> Target | None:
+        """Return the selected processor, socket or plug."""
+        item, seen = self.graph_widget.cursor, self.seen
+        if item is None or seen is None:
+            return self.place.about
+        found = self._target(seen, item)
+        if found is None or found.kind == "network":
+            return found
+        return replace(found, document={**found.document, "managed_by": self.recipe})
+
+    def _target(self, seen: GraphSnapshot, item: Item) -> Target | None:
+        network = seen.topology.network.name
+        if item.is_edge:
+            plug = next(
+                (known_plug for known_plug in seen.topology.plugs if known_plug.name == item.name),
+                None,
+            )
+            edges = (e for e in seen.sketch.graph.edges if e.name == item.name and not e.is_plug)
+            if edge := next(edges, None):
+                if seen.sketch.graph.of_tasks:
+                    return seen.socket(edge.source)
+                return seen.processor(edge.source.partition(".")[0])
+            held = seen.reading.overlay.plugs.get(item.name)
+            document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
+            return Target("plug", item.name, network, document)
+        if "/" in item.name:  # another network, or a socket in it, which this graph cannot edit
+            return Target("network", item.name.partition("/")[0])
+        return seen.processor(item.name) or seen.socket(item.name)
+
+    @property
+    def streams(self) -> bool:
+        """Its numbers are updated continuously."""
+        return True
+
+    def totals(self) -> list[Span]:
+        """Return the calls, waiting messages and dead letters of the network."""
+        if self.seen is None or self.trial or not self.seen.topology.processors:
+            return []
+        cards = self.seen.reading.overlay.sockets.values()
+        calls, waiting, dead = (
+            sum(getattr(card, name) or 0 for card in cards)
+            for name in ("rate", "waiting", "dead_letters")
+        )
+        found = [Span(f"{rate(calls)} calls/s", Tone.OUT) if calls else Span("idle", Tone.DIM)]
+        found += [Span(f"{amount(waiting)} waiting", Tone.WAITING)] * bool(waiting)
+        found += [Span(plural(dead, "dead letter"), Tone.BAD)] * bool(dead)
+        return [span for total in found for span in (Span(" · ", Tone.DIM), total)][1:]
+
+    def heading(self) -> list[Span]:
+        """Show the network, and the selected zoom and part."""
+        seen, drawn = self.seen, self.graph_widget.sketch
+        if seen is None or drawn is None or not seen.topology.network.name:
+            return [Span("There are no networks yet" if seen else "graph")]
+        found = [Span(seen.topology.network.name)]
+        if self.recipe:
+            found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
+        if self.trial:
+            found += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
+        if words := _zoom_words(drawn):
+            found.append(Span(f" as {words}", Tone.DIM))
+        if not self.network and seen.networks > 1:
+            found.append(Span(f" (1 of {seen.networks} networks, @ selects)", Tone.DIM))
+        if drawn.request.focus:
+            found.append(
+                Span(
+                    f" within {plural(drawn.request.hops, 'plug')} of {drawn.request.focus}",
+                    Tone.WARN,
+                )
+            )
+        if self._searched:
+            none = Span("" if self.graph_widget.found else " no match", Tone.WARN)
+            found += [Span(" /"), Span(self._searched, Tone.MATCH), none]
+        return found
+
+    def command(self) -> str:
+        """Return the same picture as a command."""
+        if self.seen is None:
+            return ""
+        words = ["flowctl", "graph", self.seen.topology.network.name, "--live"]
+        words += ["--sockets"] if self.seen.sketch.zoom is Zoom.SOCKETS else []
+        words += ["--focus", self.middle, "--hops", str(self.hops)] if self.hops else []
+        words += ["--orient", str(self.orient)] if self.orient else []
+        return line(*words)
+
+    # Navigation
+
+    def _reach(self, item: Item) -> None:
+        """Select an item that may be outside of the drawn part or zoom."""
+        if self.hops or (self.zoom is Zoom.SOCKETS and not item.is_edge):
+            self.hops, self.middle = 0, ""
+            self.zoom = None if self.zoom is Zoom.SOCKETS else self.zoom
+            self._pending_item = item
+            self.redraw()
+        self._pending_item = item
+        self.go_to(item)
+
+    def do_enter(self) -> None:
+        """Apply what is staged; else go into the panel, the processor or its network, or describe the socket or plug."""
+        target, screen = self.target(), self.main_screen
+        if self.open_tile():
+            return
+        if self.draft:  # a double-click; the key applies the draft
+            screen.run(screen.cockpit.registry["draft.settings"])
+        elif target is None or target.kind != "processor" or screen.stage:
+            super().do_enter()
+        elif embedded := self._embedded_network(target.name):
+            screen.navigation.go(ViewPlace(self.word, Target("network", embedded)), inside=True)
+        elif len(sockets := self._sockets(target.name)) == 1:  # its graph would show nothing new
+            self.show_details()
+        else:
+            failing = next((socket.name for socket in sockets if socket.is_failing), "")
+            inside = Target("processor", target.name, target.network)
+            screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
+
+    def _sockets(self, card: str) -> list[Target]:
+        """Return the sockets of a processor, or of its copies, those with the most dead letters first."""
+        if (seen := self.seen) is None:
+            return []
+        owners = processors_of(seen.topology, card)
+        found = [seen.socket(s.name) for s in seen.topology.sockets if s.processor in owners]
+        return sorted(found, key=lambda socket: -socket.document["dead"])
+
+    def do_retry(self) -> None:
+        """Retry the dead letters of all sockets of the selected processor."""
+        target, screen = self.target(), self.main_screen
+        dead = [s for s in self._sockets(target.name) if s.document["dead"]] if target else []
+        if self.draft:
+            screen.show_message(
+                "apply or discard the draft first: it is not running yet", Tone.WARN
+            )
+        elif dead:
+            screen.action_runner.start_with(screen.cockpit.registry["queue.requeue"], dead)
+        elif target:
+            screen.show_message(f"{target.name} has no dead letters")
+
+    def _card_name(self, processor: str) -> str:
+        """Return the card of a processor; that of a copy is the processor that stands for its network."""
+        known = self.seen.topology.processors if self.seen else ()
+        origin = next((item.spec.original for item in known if item.name == processor), None)
+        return origin.user if origin else processor
+
+    def _embedded_network(self, processor: str) -> str:
+        """Return the network that a processor stands for; empty for others."""
+        known = self.seen.topology.processors if self.seen else ()
+        return next((item.spec.network for item in known if item.name == processor), "")
+
+    def do_bottleneck(self) -> None:
+        """Select the bottleneck, and show its cause."""
+        limit = self.seen.reading.limit if self.seen else None
+        if limit is None:
+            self.main_screen.show_message("no bottleneck: all processors keep up", Tone.GOOD)
+            return
+        card = self._card_name(limit.processor)
+        self._reach(Item(limit.socket if card == limit.processor and limit.socket else card))
+        self.explain()
+
+    def problems(self) -> list[Item]:
+        """Return the items with problems in the drawn part."""
+        drawn, seen = self.graph_widget.sketch, self.seen
+        return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
+
+    def way(self, drawn: RenderedGraph) -> list[Item]:
+        """Order the items so that `n` leads from one without a problem to a failing card first."""
+        items, seen = super().way(drawn), self.seen
+        if seen is None or self._searched:
+            return items
+        ranks = {
+            item: 1 if not item.is_edge and box_tone(seen.reading.overlay.of(item.name)) is Tone.BAD else 2
+            for item in self.problems()
+        }  # fmt: skip
+        return sorted(items, key=lambda item: ranks.get(item, 0))
+
+    def do_past(self) -> None:
+        """Ask for a time, and show the network as it was then."""
+        if self.seen is None or not self.seen.topology.network.name:
+            self.main_screen.show_message("there is no network yet", Tone.WARN)
+            return
+        network = self.seen.topology.network.name
+
+        def go(at: datetime) -> None:
+            self.main_screen.navigation.go(place_at(network, at), inside=True)
+
+        prompt_for_moment(self.main_screen, go)

@@ -1,0 +1,353 @@
+"""The base class of views with a graph: drawing, cursor, zoom and search.
+
+Subclasses read the data, describe the objects and choose those that `n` goes to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from flowctl.errors import NotFound
+from flowctl.features.graph.drawing.cursor import Item, Side, cycle, in_order
+from flowctl.features.graph.drawing.labels import Level
+from flowctl.features.graph.drawing.layout import Orient
+from flowctl.features.graph.views.graph_widget import GraphWidget
+from flowctl.features.graph.views.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
+from flowctl.features.monitoring.rules.live import ProcessorLive
+from flowctl.features.monitoring.services.flow_graphs import Reading
+from flowctl.model.networks.flow import Processor, Topology
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewPlace
+
+QUICK = 24
+"""Maximum number of sockets for a layout in the thread of the screen; larger networks are laid out by the reading thread."""
+_HOPS = (0, 1, 2, 3)
+_LEVELS = {
+    None: "as many numbers as fit",
+    Level.FULL: "rates, waiting messages, and the time until empty or full",
+    Level.SHORT: "rate and waiting messages",
+    Level.RATE: "short labels",
+    Level.NONE: "no numbers",
+}
+_ORIENTS = (None, Orient.LR, Orient.TB)
+
+
+@dataclass(frozen=True)
+class GraphSnapshot:
+    """The data of one moment with its drawing."""
+
+    topology: Topology
+    reading: Reading
+    sketch: RenderedGraph
+    networks: int
+    """The number of networks."""
+
+    def processor(self, name: str) -> Target | None:
+        """Return a processor with its numbers."""
+        found = (item for item in self.topology.processors if item.name == name)
+        return next(map(self.target_of, found), None)
+
+    def target_of(self, processor: Processor) -> Target:
+        """Return a processor of this network with its numbers."""
+        numbers = self.reading.overlay.processors.get(processor.name)
+        return Target("processor", processor.name, processor.network, {
+            "cpus": processor.spec.concurrency, "running_cpus": processor.running_concurrency, "status": str(processor.status),
+            "requested_status": str(processor.requested_status), **_failures(numbers),
+        })  # fmt: skip
+
+    def socket(self, name: str) -> Target:
+        """Return a socket of this network with its numbers, and the concurrency of its processor."""
+        numbers = self.reading.overlay.sockets.get(name)
+        owner = self.processor(name.partition(".")[0])
+        scale = {"cpus": owner.document["cpus"]} if owner else {}
+        named = [own for own in self.topology.sockets if own.name == name]
+        document = {
+            "paused": any(own.paused for own in named),
+            "is_webhook": any(own.spec.webhook for own in named),
+            **_failures(numbers),
+            **scale,
+        }
+        return Target("socket", name, self.topology.network.name, document)
+
+
+def _failures(numbers: ProcessorLive | None) -> dict[str, int]:
+    numbers = numbers or ProcessorLive()
+    return {"failures": numbers.failures, "dead": numbers.dead_letters}
+
+
+class GraphView(View):
+    """A view with the graph of a network."""
+
+    scopes = frozenset({"object", "pick", "picture"})
+    level: Level | None = None
+    """The detail of the text on lines; None for what fits."""
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self.body = self.graph_widget = GraphWidget()
+        inside = place.about is not None and place.about.kind in ("processor", "socket")
+        self.zoom: Zoom | None = Zoom.SOCKETS if inside else None
+        self.orient: Orient | None = None
+        self.middle = place.about.name if inside and place.about else ""
+        self.hops = 1 if inside else 0
+        self.seen: GraphSnapshot | None = None
+        self._searched = ""
+        first = place.filter or self.middle
+        self._pending_item: Item | None = Item(first) if first else None
+
+    def graph_request(self) -> GraphRequest:
+        """Return the options of the drawing."""
+        size = self.graph_widget.size
+        return GraphRequest(
+            width=size.width, height=size.height, zoom=self.zoom, orient=self.orient,
+            focus=self.middle if self.hops else "", hops=self.hops, ascii=self.main_screen.cockpit.ascii,
+            level=self.level,
+        )  # fmt: skip
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the drawing with new numbers."""
+        seen: GraphSnapshot = value
+        self.seen = seen
+        request = self.graph_request()
+        if request.width and seen.sketch.request != request and self._is_quick(seen.topology):
+            seen = replace(seen, sketch=sketch_graph(seen.topology, request, seen.sketch))
+            self.seen = seen
+            self.read_again()
+        is_first = self.graph_widget.cursor is None
+        self.graph_widget.set_sketch(seen.sketch)
+        self.graph_widget.overlay = seen.reading.overlay
+        if is_first and seen.sketch.graph.of_tasks and self._pending_item is None:
+            worst = max((v.name for v in seen.sketch.graph.vertices), key=self._urgency, default="")
+            self._pending_item = Item(worst) if any(self._urgency(worst)) else None
+        if self._pending_item is not None:
+            self.go_to(self._pending_item)
+        if self.main_screen.stage:
+            self.main_screen.stage.reconcile(self.processors())
+        self.staged_changed()
+
+    @staticmethod
+    def _is_quick(topology: Topology) -> bool:
+        return len(topology.sockets) <= QUICK
+
+    def redraw(self) -> None:
+        """Draw with the present options: at once if that is quick, else in the reading thread."""
+        if self.seen is not None and self._is_quick(self.seen.topology):
+            drawn = sketch_graph(self.seen.topology, self.graph_request(), self.graph_widget.sketch)
+            self.seen = replace(self.seen, sketch=drawn)
+            self.graph_widget.set_sketch(drawn)
+            self.graph_widget.draw()
+        self.read_again()
+        self.main_screen.repaint_bars()
+
+    def memory(self) -> dict[str, Any]:
+        """Return the selection and the zoom, for `recall`."""
+        return {
+            "at": self.graph_widget.cursor or self._pending_item, "zoom": self.zoom, "orient": self.orient, "middle": self.middle,
+            "hops": self.hops, "sketch": self.graph_widget.sketch, "level": self.level,
+        }  # fmt: skip
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+        if memory:
+            self._pending_item = memory["at"]
+            self.zoom, self.orient = memory["zoom"], memory["orient"]
+            self.middle, self.hops = memory["middle"], memory["hops"]
+            self.level = memory["level"]
+            self.graph_widget.sketch = memory["sketch"]
+
+    def processors(self) -> list[Target]:
+        """Return all processors of the network."""
+        return [*map(self.seen.target_of, self.seen.topology.processors)] if self.seen else []
+
+    # Navigation
+
+    def problems(self) -> list[Item]:
+        """Return the items with problems."""
+        return []
+
+    def way(self, drawn: RenderedGraph) -> list[Item]:
+        """Return all items in the order in which `n` goes through them."""
+        return in_order(drawn.graph, drawn.drawing.layout)
+
+    def go_to(self, item: Item) -> None:
+        """Select an item; in another zoom its processor, or the socket of it that matters most."""
+        drawn = self.graph_widget.sketch
+        if drawn is None:
+            return
+        layout = drawn.drawing.layout
+        if not item.is_edge and item.name not in layout.boxes.keys() | layout.wires:
+            owner = item.name.partition(".")[0]
+            cards = [name for name in layout.boxes if name.partition(".")[0] == owner]
+            item = Item(max(cards, key=self._urgency, default=item.name))
+        if item.name in layout.boxes or item.name in layout.wires:
+            self._pending_item = None
+            self.graph_widget.go(Item(item.name, item.name not in layout.boxes))
+
+    def _urgency(self, card: str) -> tuple[bool, int, int]:
+        """Return how much a card needs attention, for comparisons."""
+        numbers = (self.seen.reading.overlay.of(card) if self.seen else None) or ProcessorLive()
+        return bool(numbers.limiting), numbers.dead_letters + numbers.failures, numbers.waiting
+
+    def on_graph_widget_sized(self) -> None:
+        """Adapt the drawing to the new size."""
+        self.redraw()
+
+    def do_walk(self, side: int) -> None:
+        """Select the next item in a direction."""
+        self.graph_widget.walk(Side(side))
+
+    def do_page(self, part: float) -> None:
+        """Move by a part of the page."""
+        self.graph_widget.turn_page(part)
+
+    def do_edge(self, side: int) -> None:
+        """Go to the first or the last card."""
+        drawn = self.graph_widget.sketch
+        cards = (
+            [i for i in in_order(drawn.graph, drawn.drawing.layout) if not i.is_edge]
+            if drawn
+            else []
+        )
+        if cards:
+            self.graph_widget.go(cards[0 if side < 0 else -1])
+
+    def do_zoom(self, step: int) -> None:
+        """Zoom in or out."""
+        drawn = self.graph_widget.sketch
+        near = drawn.zoom if drawn else Zoom.CARDS
+        new_zoom = Zoom(max(0, min(near + step, Zoom.SOCKETS)))
+        if new_zoom is self.zoom:
+            self.main_screen.show_message(
+                "already at the closest zoom; Enter opens the object"
+                if step > 0
+                else "already at the farthest zoom"
+            )
+            return
+        self._pending_item = self._same(new_zoom, near)
+        self.zoom = new_zoom
+        self.redraw()
+        if self._pending_item is not None:
+            self.go_to(self._pending_item)
+
+    def _same(self, new_zoom: Zoom, near: Zoom) -> Item | None:
+        """Return the selected item as it is named at another zoom level."""
+        item = self.graph_widget.cursor
+        if item is None or item.is_edge or (new_zoom is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
+            return item
+        if near is Zoom.SOCKETS:
+            return Item(item.name.partition(".")[0])
+        sockets = self.seen.topology.sockets if self.seen else ()
+        own = [socket.name for socket in sockets if socket.processor == item.name]
+        return Item(max(own, key=self._urgency)) if own else None
+
+    def do_around(self) -> None:
+        """Show only objects near the selected one: up to 1, 2 or 3 plugs away, then all again."""
+        item, drawn = self.graph_widget.cursor, self.graph_widget.sketch
+        if item is None or drawn is None:
+            return
+        if not self.hops or not self.middle:
+            edge = next(
+                (e for e in drawn.graph.edges if item.is_edge and e.name == item.name), None
+            )
+            self.middle = edge.source if edge else item.name
+        self.hops = _HOPS[(self.hops + 1) % len(_HOPS)]
+        self._pending_item = item
+        self.redraw()
+        self.go_to(item)
+
+    def do_turn(self) -> None:
+        """Change the direction of the drawing."""
+        self.orient = _ORIENTS[(_ORIENTS.index(self.orient) + 1) % len(_ORIENTS)]
+        word = {None: "automatic", Orient.LR: "left to right", Orient.TB: "top to bottom"}
+        self.redraw()
+        self.main_screen.show_message(f"direction: {word[self.orient]}")
+
+    def do_numbers(self) -> None:
+        """Show more or less text on lines."""
+        known = list(_LEVELS)
+        self.level = known[(known.index(self.level) + 1) % len(known)]
+        self.redraw()
+        self.main_screen.show_message(f"plugs show {_LEVELS[self.level]}")
+
+    def do_problem(self, by: int) -> None:
+        """Go to the next problem, or to the next match of a search."""
+        drawn = self.graph_widget.sketch
+        if drawn is None or self.graph_widget.cursor is None:
+            return
+        candidates = list(self.graph_widget.found) if self._searched else self.problems()
+        found = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
+        if found is None:
+            message = f'no match for "{self._searched}"' if self._searched else "no problems found"
+            self.main_screen.show_message(message, Tone.WARN if self._searched else Tone.GOOD)
+        else:
+            self.graph_widget.go(found)
+
+    # Search
+
+    def search_start(self) -> str:
+        """Update the search while it is typed."""
+        return self._searched
+
+    def search(self, text: str) -> None:
+        """Mark the matches and select the first."""
+        self._searched = text
+        drawn = self.graph_widget.sketch
+        if drawn is None:
+            return
+        low = text.lower()
+        found = [Item(v.name) for v in drawn.graph.vertices if low and low in v.name.lower()]
+        found += [Item(e.name, True) for e in drawn.graph.edges if low and low in e.name.lower()]
+        self.graph_widget.found = frozenset(found)
+        if found and self.graph_widget.cursor not in self.graph_widget.found:
+            self.graph_widget.go(found[0])
+        self.graph_widget.draw()
+        self.main_screen.repaint_bars()
+
+    def clear(self) -> bool:
+        """End the search, or else show the whole network again."""
+        if self._searched:
+            self.search("")
+            return True
+        inside = self.place.about is not None and self.place.about.kind != "network"
+        if self.hops and not inside:
+            self.hops, self.middle = 0, ""
+            self._pending_item = self.graph_widget.cursor
+            self.redraw()
+            return True
+        return False
+
+
+def sketch_graph(
+    topology: Topology, request: GraphRequest, before: RenderedGraph | None
+) -> RenderedGraph:
+    """Return the drawing for these options; the whole network if the focused object no longer exists."""
+    try:
+        return sketch(topology, request, before)
+    except NotFound:
+        return sketch(topology, replace(request, focus="", hops=1), before)
+
+
+WALKING = (
+    Action("move.right", ("right",), "follow the plug, or move right", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(0))),
+    Action("move.down", ("j", "down"), "down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(1))),
+    Action("move.left", ("left",), "follow the plug back, or move left", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(2))),
+    Action("move.up", ("k", "up"), "up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_walk(3))),
+    Action("graph.next", ("n",), "next problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(1))),
+    Action("graph.last", ("N",), "previous problem or match", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_problem(-1))),
+    Action("graph.out", ("{",), "zoom out: cards, boxes, map", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(-1))),
+    Action("graph.in", ("}",), "zoom in: boxes, cards, sockets", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_zoom(1))),
+    Action("graph.around", ("a",), "show only what is 1, 2 or 3 plugs away", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_around())),
+    Action("graph.numbers", ("i",), "choose the numbers shown on the plugs", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_numbers())),
+    Action("graph.turn", ("v",), "direction: left to right, top to bottom, automatic", Group.GRAPH, "picture", handler=on(GraphView, lambda view: view.do_turn())),
+    Action("graph.first", ("g", "home"), "first processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(-1))),
+    Action("graph.end", ("G", "end"), "last processor", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_edge(1))),
+    Action("graph.page-down", ("pagedown", "ctrl+f"), "a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(1.0))),
+    Action("graph.page-up", ("pageup",), "a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-1.0))),
+    Action("graph.half-down", (")", "ctrl+d"), "half a page down", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(0.5))),
+    Action("graph.half-up", ("(", "ctrl+u"), "half a page up", Group.MOVE, "picture", handler=on(GraphView, lambda view: view.do_page(-0.5))),
+)  # fmt: skip

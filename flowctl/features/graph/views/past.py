@@ -1,0 +1,203 @@
+"""The graph of a network as it was at a past moment; nothing can be changed in it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from flowctl.errors import FlowError, InvalidInput
+from flowctl.features.graph.drawing.cursor import Item
+from flowctl.features.graph.services import past_graphs
+from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
+from flowctl.features.graph.views.legend import about, problems
+from flowctl.recipe.syntax.times import moment
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import age, clock_time
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.protocols import ViewScreen
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.prompt import Question
+
+STEP = 60
+"""The seconds between two steps."""
+_DEFAULT = "10m"
+
+
+@dataclass(frozen=True)
+class PastSnapshot(GraphSnapshot):
+    """A network at a past moment."""
+
+    past: past_graphs.PastGraph
+
+
+class Past(GraphView):
+    """A network with its numbers at a past moment."""
+
+    word = "past"
+    words = "Graph of a network at a past moment"
+    needs = True
+    is_past = True
+    scopes = frozenset({"pick", "picture"})
+    period = 0.0  # the past does not change
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("past.earlier", ("<",), "one minute earlier", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(-STEP))),
+            Action("past.later", (">",), "one minute later", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_shift(STEP))),
+            Action("past.time", ("T",), "another time", Group.GRAPH, "past", handler=on(Past, lambda view: view.do_time())),
+        )  # fmt: skip
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._pending_item = None  # the filter is the time
+        self.moment: datetime | None = None
+
+    @property
+    def network(self) -> str:
+        """The name of the network."""
+        network = self.place.about
+        assert network is not None, "the view needs one"
+        return network.name if network.kind == "network" else network.network
+
+    def reader(self) -> Read:
+        """Read what was recorded for the moment."""
+        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
+        shown, text = self.moment, self.place.filter or _DEFAULT
+
+        def read(control: Control) -> PastSnapshot:
+            at = shown or past_moment(text, control.clock.now())
+            past = past_graphs.measure(control, network, at)
+            drawn = sketch_graph(past.topology, request, last)
+            return PastSnapshot(past.topology, past.reading, drawn, 1, past)
+
+        return read
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the network, unless another moment was chosen in the meantime."""
+        seen: PastSnapshot = value
+        self.moment = self.moment or seen.past.moment
+        if seen.past.moment == self.moment:
+            super().show(seen, stale=stale)
+
+    def heading(self) -> list[Span]:
+        """Show the time, the selected item, and what is not recorded."""
+        seen, item = self.seen, self.graph_widget.cursor
+        if not isinstance(seen, PastSnapshot):
+            return [Span(self.words)]
+        if self.reading.error is not None:
+            return [Span(self.reading.error.message, Tone.BAD)]
+        past, now = seen.past, self.main_screen.now()
+        found = [
+            Span(self.network, Tone.STRONG),
+            Span(f" at {clock_time(past.moment, 'seconds')}", Tone.CHIP),
+            Span(f" {age(past.moment, now)} ago", Tone.DIM),
+        ]
+        if past.version:
+            found.append(Span(f", version {past.version}", Tone.DIM))
+        if past.unknown:
+            found.append(Span(f"  not recorded: {'; '.join(past.unknown)}", Tone.WARN))
+        if item is not None:
+            found += [Span("  "), *about(seen.sketch.graph, seen.reading, item)]
+        return found
+
+    def processors(self) -> list[Target]:
+        """Return nothing: past processors cannot be changed."""
+        return []
+
+    def target(self) -> Target | None:
+        """Return the selected processor, socket or plug."""
+        item = self.graph_widget.cursor
+        if item is None:
+            return self.place.about
+        kind = "plug" if item.is_edge else "socket" if "." in item.name else "processor"
+        return Target(kind, item.name, self.network)
+
+    def problems(self) -> list[Item]:
+        """Return the items with problems in the drawn part."""
+        drawn, seen = self.graph_widget.sketch, self.seen
+        return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
+
+    def do_enter(self) -> None:
+        """Open nothing: all details are those of the present."""
+        self.main_screen.show_message("details are only available in the live graph: Esc returns")
+
+    def staged_changed(self) -> None:
+        """Draw the picture."""
+        self.graph_widget.draw()
+
+    def staged_spans(self) -> list[Span]:
+        """Return the keys that change the time."""
+        cockpit = self.main_screen.cockpit
+        found = [Span(" past ", Tone.CHIP)]
+        for name, word in (("past.earlier", "earlier"), ("past.later", "later"), ("past.time", "time"), ("back", "live")):  # fmt: skip
+            key = cockpit.keymap.key_label(cockpit.registry[name])
+            found += [Span("  "), Span(key, Tone.HEAD), Span(f" {word}", Tone.DIM)]
+        return found
+
+    def command(self) -> str:
+        """Return the same picture as a command."""
+        at = clock_time(self.moment, "seconds") if self.moment else self.place.filter or _DEFAULT
+        return line("flowctl", "graph", self.network, "--at", at)
+
+    def memory(self) -> dict[str, Any]:
+        """Keep the moment, too."""
+        return super().memory() | {"moment": self.moment}
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+        super().recall(memory)
+        self.moment = memory.get("moment")
+
+    def do_shift(self, seconds: int) -> None:
+        """Show an earlier or later moment."""
+        if self.moment is not None:
+            self._go(min(self.moment + timedelta(seconds=seconds), self.main_screen.now()))
+
+    def do_time(self) -> None:
+        """Ask for another moment."""
+        prompt_for_moment(self.main_screen, self._go)
+
+    def _go(self, at: datetime) -> None:
+        self.moment = at
+        self.read_again()
+
+
+def prompt_for_moment(screen: ViewScreen, done: Callable[[datetime], None]) -> None:
+    """Ask for a past time, in any form that flowctl prints."""
+
+    def check(text: str) -> None:
+        if not text.strip():
+            return
+        try:
+            done(past_moment(text, screen.now()))
+        except FlowError as error:
+            screen.show_message(sentence(error), Tone.WARN)
+
+    hint = "03:10, yesterday 03:10, 2h ago or 2026-11-05T14:00"
+    screen.open_prompt(Question(sign="show the network at: ", done=check, hint=hint))
+
+
+def past_moment(text: str, now: datetime) -> datetime:
+    """Return the time that a text describes.
+
+    Raises:
+        InvalidInput: the text is no time, or the time is in the future.
+    """
+    at = moment(text, now)
+    if at is None or at > now:
+        raise InvalidInput(f"{text} is not in the past", remedy="enter an earlier time")
+    return at
+
+
+def place_at(network: str, at: datetime) -> ViewPlace:
+    """Return the place of a network at a moment."""
+    return ViewPlace("past", Target("network", network), clock_time(at))

@@ -1,0 +1,324 @@
+"""What the panels below a graph read and show about the selection."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Sequence
+from functools import lru_cache, partial
+from itertools import islice
+from math import isclose
+
+from msgspec.structs import replace
+
+from flowctl.features.graph.views import drafted_graph, trial_notes
+from flowctl.features.graph.views.drafted_view import DraftedView
+from flowctl.features.graph.views.state_panel import Keys, Selected, hint_lines, retry_hint
+from flowctl.features.monitoring.rules.folded_graphs import fold_copies
+from flowctl.features.monitoring.rules.live import ProcessorLive
+from flowctl.features.monitoring.services import metrics
+from flowctl.features.monitoring.text import overview
+from flowctl.model.cluster.charts import Chart
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.networks.flow import Topology
+from flowctl.render.basics import charts
+from flowctl.render.basics.boxes import centered
+from flowctl.render.basics.highlighting import highlight
+from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.activity import call_lines, failure_lines
+from flowctl.render.cluster.log_lines import Book, Style, names_width
+from flowctl.services.calls import activity, failures
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.services.logs.logs import Filter
+from flowctl.services.logs.remote_logs import MergedLogs
+from flowctl.text.formatting import duration, printable
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.explanations import Explanations, ShownError
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.tile_reads import TileFeed
+
+_MINUTES = 5.0
+_LEAST_CODE = 4
+"""The least free lines below the facts that are filled with the code."""
+_FEW = 5
+_ROOMY = 50
+"""The least width at which the legend of a chart has room for all series."""
+_LOG_LINES, _CODE_LINES = 2_000, 400
+_BEGIN = (
+    ("draft.add", "add a processor, or an entry of the library"),
+    ("draft.connect", "connect two processors"),
+    ("graph.try", "try the flow on this machine, before it is applied"),
+)
+
+
+class SelectionPanels:
+    """The contents of the panels by name, and the feeds that they need."""
+
+    def __init__(self, view: DraftedView, key_of: Keys, redraw: Callable[..., None]) -> None:
+        self._view, self._key_of = view, key_of
+        self._target = Target("network", "")
+        self.subject = activity.Subject("")
+        self._book = Book(_LOG_LINES)
+        self._tail: MergedLogs | None = None
+        self._redraw = redraw
+        self._explanations = Explanations(view, partial(redraw, "errors"))
+        self.contents: dict[str, Callable[[int, int], Sequence[Line]]] = {
+            "state": self._state, "charts": self._charts, "calls": self._calls, "errors": self._errors,
+            "log": self._own_log, "code": self._code, "live log": self._log, "hosts": self._hosts,
+        }  # fmt: skip
+        calls = TileFeed(self._read_calls, partial(redraw, "state", "calls"), every=2)
+        log = TileFeed(self._read_log, self._add_log)
+        self.feeds = {
+            "state": calls, "calls": calls, "log": log, "live log": log,
+            "charts": TileFeed(self._read_charts, partial(redraw, "charts"), every=5),
+            "errors": TileFeed(self._read_errors, partial(redraw, "errors"), every=3),
+            "hosts": TileFeed(lambda: _read_hosts, partial(redraw, "hosts"), every=5),
+        }  # fmt: skip
+
+    # Reading
+
+    def select(self, target: Target | None) -> None:
+        """Be about another object."""
+        seen, network = self._view.seen, self.subject.network
+        if seen is None or target is None:
+            return
+        self._target, self.subject = target, _subject(seen.topology, target)
+        for name in ("calls", "charts", "errors"):
+            self.feeds[name].reset()
+        if network != self.subject.network:
+            self._tail = None
+            self.feeds["log"].reset()
+        self._redraw("log")
+
+    def poll(self, visible: Collection[str], ticks: int) -> None:
+        """Start the reads that are due for these panels."""
+        seen, name = self._view.seen, self._target.name
+        if seen is None or not self.subject.network:
+            return
+        overlay = seen.reading.overlay
+        numbers = overlay.plugs.get(name) or overlay.of(name)
+        stamps: dict[TileFeed, object] = {
+            self.feeds["log"]: object(),
+            self.feeds["hosts"]: object(),
+        }
+        if not {"log", "live log"}.intersection(visible):
+            self._tail = None  # its request to other hosts expires meanwhile
+        for feed in {self.feeds[panel] for panel in visible if panel in self.feeds}:
+            feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
+        shown = self.feeds["errors"].value if "errors" in visible else None
+        self._explanations.request(
+            ShownError(failures.kind_of(one.call), one.calls, failures.message_of(one.call))
+            for one in shown or ()
+        )
+
+    def _read_calls(self) -> Read:
+        return partial(activity.latest, subject=self.subject, before=self.feeds["calls"].value)
+
+    def _read_errors(self) -> Read:
+        return partial(activity.failures, subject=self.subject)
+
+    def _read_charts(self) -> Read:
+        kind, address = self._target.kind, self._target.address
+        return lambda control: [*metrics.charts(control, kind, address, minutes=_MINUTES).values()]
+
+    def _read_log(self) -> Read:
+        network = self.subject.network
+        self._tail = self._tail or MergedLogs(Filter(names=(network,), network=network))
+        return self._tail.poll
+
+    def _add_log(self) -> None:
+        piece = self.feeds["log"].value
+        if piece and piece.first:
+            self._book.clear()
+        if piece is None or piece.first or piece.lines:
+            self._book.add(piece.lines if piece else ())
+            self._redraw("log", "live log")
+
+    # Contents
+
+    def title(self, target: Target | None) -> str:
+        """Return the name of the selection."""
+        drawn, item = self._view.graph_widget.sketch, self._view.graph_widget.cursor
+        if target is None or drawn is None or item is None:
+            return "getting started"
+        edges = (edge for edge in drawn.graph.edges if item.is_edge and edge.name == item.name)
+        # A line of one send names its sockets, which the cards of processors do not show.
+        ends = (e.sends[0] if len(e.sends) == 1 else (e.source, e.target) for e in edges)
+        return next(map(" → ".join, ends), item.name)
+
+    def chart_span(self) -> list[Span]:
+        """Return the time that the charts cover."""
+        found: Sequence[Chart] = self.feeds["charts"].value or ()
+        seconds = round((found[0].end - found[0].begin).total_seconds()) if found else 0
+        return [Span(f"last {duration(float(seconds))}", Tone.DIM)] if seconds else []
+
+    def _state(self, width: int, height: int) -> list[Line]:
+        view = self._view
+        seen, item, target = view.seen, view.graph_widget.cursor, view.target()
+        if seen is None or item is None or target is None:
+            keys = [(self._key_of(name), words) for name, words in _BEGIN]
+            return [row for key in keys if key[0] for row in hint_lines([key], width)]
+        name = Span(f"{item.name}  ", Tone.STRONG)
+        if view.trial:
+            return wrap_words(line(name, *trial_notes.describe_item(view.trial, item)), width)
+        head = []
+        if view.draft and (mark := view.graph_widget.notes.get(item)):
+            words = drafted_graph.describe_item(view.draft, item)
+            head = [*wrap_words(line(name, mark, "  ", words), width), EMPTY]
+        if target.kind == "network":
+            return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
+        known = self.feeds["calls"].value if target == self._target else None
+        now = view.main_screen.cockpit.clock.now()
+        selected = Selected(
+            target, fold_copies(seen.topology), seen.reading, known, self._key_of, now
+        )
+        found = [*head, *selected.lines(width)]
+        spare = height - len(found) - 1
+        if spare >= _LEAST_CODE and target == self._target:
+            found += [EMPTY, *_highlighted(_code_of(seen.topology, self.subject))[:spare]]
+        return found
+
+    def _charts(self, width: int, height: int) -> list[Line]:
+        if found := self.feeds["charts"].value:
+            seen = self._view.seen
+            if (
+                seen
+                and (numbers := seen.reading.overlay.of(self._target.name))
+                and self._target.kind != "plug"
+            ):
+                found = [_ending_with(chart, numbers) for chart in found]
+            found = [*map(_without_blips, found)]
+            found = [*map(_essential, found)] if width < _ROOMY else found
+            return charts.stack(found, width, height, ascii_only=self._is_ascii)
+        return centered("no data yet; the scheduler records it", width, height)
+
+    def _calls(self, width: int, height: int) -> list[Line]:
+        found = self.feeds["calls"].value
+        if found and found.calls:
+            return call_lines(found, width)
+        key = self._key_of("socket.send")
+        return centered(f"no calls on record{key and f'; {key} sends a message'}", width, height)
+
+    def _errors(self, width: int, height: int) -> list[Line]:
+        view, found = self._view, self.feeds["errors"].value
+        target = view.target() or self._target
+        keys = retry_hint(target, self._key_of)
+        if not found and not target.document.get("dead"):
+            return centered("no failures on record", width, height)
+        is_inside = self._view.body is not view.graph_widget
+        action, words = ("look.open", "list all") if is_inside else ("look.failures", "enlarge")
+        if (key := self._key_of(action)) and (is_inside or target.kind != "plug"):
+            keys.append((key, words))
+        head = hint_lines(keys, width)
+        if not found:
+            text = "The calls of these dead letters are no longer on record."
+            return [*head, *wrap_words(line((text, Tone.DIM)), width)]
+        explained = [(one, self._explanations.of(failures.kind_of(one.call))) for one in found]
+        return [*head, *failure_lines(explained, width, height - len(head))]
+
+    def _own_log(self, width: int, height: int) -> list[Line]:
+        names = "|".join(map(re.escape, self.subject.processors))
+        return self._log(width, height, re.compile(rf"(?<![\w-])(?:{names})(?![\w-])"))
+
+    def _log(self, width: int, height: int, about: re.Pattern[str] | None = None) -> list[Line]:
+        lines = reversed(self._book.lines)
+        newest = (e for e in lines if not about or about.search(f"{e.source} {e.text}"))
+        entries = [*islice(newest, height)][::-1]
+        style = Style(names=0 if about else names_width(entries, width))
+        found = [row for entry in entries for row in style.line(entry, width)]
+        return found or centered("no log lines", width, height)
+
+    def _code(self, width: int, height: int) -> Sequence[Line]:
+        seen, subject = self._view.seen, self.subject
+        text = _code_of(seen.topology, subject) if seen else ""
+        return _highlighted(text) or centered("no code: no worker has loaded it", width, height)
+
+    def _hosts(self, width: int, height: int) -> list[Line]:
+        agents, usage = self.feeds["hosts"].value or ((), None)
+        found = [item.line for item in overview.hosts(agents, {}, width)]
+        room = height - len(found)
+        return [*found, *overview.chart_below(usage, width, room, ascii_only=self._is_ascii)]
+
+    @property
+    def _is_ascii(self) -> bool:
+        return self._view.main_screen.cockpit.ascii
+
+
+def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
+    """Return a chart whose counts end at those of the card: its last sample is some seconds old."""
+    counts = {"waiting": numbers.waiting, "dead letters": numbers.dead_letters}
+    series = (
+        replace(item, values=(*item.values[:-1], counts[item.name]))
+        if item.name in counts
+        else item
+        for item in chart.series
+    )
+    return replace(chart, series=tuple(series))
+
+
+def _without_blips(chart: Chart) -> Chart:
+    """Return a chart without the waiting messages if they were never more than a few."""
+    shown = (
+        s for s in chart.series if s.name != "waiting" or any((v or 0) > _FEW for v in s.values)
+    )
+    return replace(chart, series=tuple(shown))
+
+
+def _essential(chart: Chart) -> Chart:
+    """Return a chart without the series that are zero, lie between others, or would cover the first."""
+    totals = {item.name: sum(filter(None, item.values)) for item in chart.series}
+    keeps_up = isclose(totals.get("in", 0), totals.get("out", 0), rel_tol=0.05)
+    hidden = ("p95", "in") if keeps_up else ("p95",)
+    shown = tuple(item for item in chart.series if totals[item.name] and item.name not in hidden)
+    return replace(chart, series=shown or chart.series[:1])
+
+
+def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:
+    """Return the agents, the busiest first, and the usage of its host."""
+    agents = sorted(fleet.agents(control), key=lambda agent: -agent.resources.cpu_percent // 25)
+    found = metrics.charts(control, "agent", agents[0].name, minutes=_MINUTES) if agents else {}
+    return agents, found.get("usage")
+
+
+def _subject(topology: Topology, target: Target) -> activity.Subject:
+    """Return whose calls belong to an object."""
+    network = topology.network.name
+    if target.kind == "network":
+        return activity.Subject(target.name)
+    plug = next(
+        (p for p in topology.plugs if target.kind == "plug" and p.name == target.name), None
+    )
+    name = plug.spec.target if plug else target.name
+    owner, dot, _ = name.partition(".")
+    owners = processors_of(topology, owner)
+    socket = name if dot and owners == (owner,) else ""
+    return activity.Subject(network, owners, socket, plug.name if plug else "")
+
+
+def processors_of(topology: Topology, card: str) -> tuple[str, ...]:
+    """Return the processors that run the calls of a card: itself, or its copies if it stands for a network."""
+    origins = ((item.name, item.spec.original) for item in topology.processors)
+    return tuple(name for name, origin in origins if origin and origin.user == card) or (card,)
+
+
+def _code_of(topology: Topology, subject: activity.Subject) -> str:
+    """Return the module of a processor if the recipe contains it, else the functions that workers found."""
+    specs = [item.spec for item in topology.processors if item.name in subject.processors]
+    tasks = [
+        socket.task
+        for socket in topology.sockets
+        if socket.task
+        and socket.processor in subject.processors
+        and subject.socket in ("", socket.name)
+    ]
+    modules = [spec.source.code or spec.canvas or " ".join(spec.source.command) for spec in specs]
+    if all(modules) and not any(task.code for task in tasks):
+        return "\n\n".join(modules)
+    return "\n\n".join(dict.fromkeys(task.code or task.source for task in tasks))
+
+
+@lru_cache(8)
+def _highlighted(code: str) -> Sequence[Line]:
+    rows = [printable(row.expandtabs(4)) for row in code.strip("\n").splitlines()[:_CODE_LINES]]
+    return highlight(rows) if rows else ()

@@ -1,0 +1,338 @@
+"""The panel about the selection in a graph: its state, what to do about it with which key, and facts. Pure."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import NamedTuple
+
+from flowctl.features.graph.drawing import cards
+from flowctl.features.graph.drawing.labels import span
+from flowctl.features.monitoring.rules.bottleneck import Limit
+from flowctl.features.monitoring.rules.build import DELAY
+from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
+from flowctl.features.monitoring.services.flow_graphs import SPAN, Reading
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.waits import Wait
+from flowctl.model.cluster.evidence import Side, Sides
+from flowctl.model.cluster.rollouts import RolloutState
+from flowctl.model.networks.flow import (
+    Plug,
+    Processor,
+    Socket,
+    Source,
+    SourceKind,
+    Topology,
+    join_text,
+    on_failure_text,
+    schedule_text,
+)
+from flowctl.model.states import Desired
+from flowctl.model.summaries import Activity, Trend
+from flowctl.planning import findings
+from flowctl.render.basics.boxes import beside, fit
+from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import duration, one_line, plural, printable, time_of_day
+from flowctl.text.short_numbers import rate
+from flowctl.tui.core.targets import Target
+
+Keys = Callable[[str], str]
+"""Returns the key of an action by its ID; empty if the action is not available."""
+_LABEL = 12
+_TWO_COLUMNS = 72
+_MOST_PRESSES = 3
+
+
+class Note(NamedTuple):
+    """A statement, and what to do about it."""
+
+    sign: str
+    text: str
+    tone: Tone
+    advice: str = ""
+    keys: Sequence[tuple[str, str]] = ()
+
+
+@dataclass(frozen=True)
+class Selected:
+    """The selected object, with all that is known about it."""
+
+    target: Target
+    topology: Topology
+    reading: Reading
+    activity: Activity | None
+    key: Keys
+    now: datetime
+
+    def lines(self, width: int) -> list[Line]:
+        """Return the notes, wrapped, and then the facts."""
+        name = self.target.name
+        plug = next((plug for plug in self.topology.plugs if plug.name == name), None)
+        owner = name.partition(".")[0]
+        processor = next((item for item in self.topology.processors if item.name == owner), None)
+        numbers = self.reading.overlay.of(name)
+        if self.target.kind == "plug" and plug:
+            live = self.reading.overlay.plugs.get(name, PlugLive())
+            notes, facts = [self._plug_note(plug, live)], [*_plug_facts(plug, live)]
+        elif self.target.kind != "network" and processor and numbers:
+            notes, facts = [*self._notes(processor, numbers)], [*self._facts(processor, numbers)]
+        else:
+            return []
+        notes += self._other_notes(name if self.target.kind != "plug" else "")
+        return [*note_lines(notes, width), EMPTY, *_fact_lines(facts, width)]
+
+    def _keys(self, *hints: tuple[str, str]) -> list[tuple[str, str]]:
+        return [(self.key(action), words) for action, words in hints if self.key(action)]
+
+    def _processor_keys(self, action: str, words: str, command: str) -> list[tuple[str, str]]:
+        """Return the key of an action on processors; on the card of a socket, its command."""
+        keys = self._keys((action, words))
+        return [(f":{command}", words)] if keys and self.target.kind == "socket" else keys
+
+    def _notes(self, processor: Processor, numbers: ProcessorLive) -> Iterator[Note]:
+        notes = [*self._obstacles(processor), *self._failures(numbers)]
+        if numbers.status in (SILENT, STALLED):
+            notes.insert(0, Note("✗", numbers.finding, Tone.BAD))
+        limit = self.reading.limit
+        if limit and self._is_about(limit) and numbers.status != STALLED:
+            notes.append(self._bottleneck(processor, limit))
+        if numbers.incomplete:
+            text = f"{plural(numbers.incomplete, 'incomplete join')}: another branch is slower, or failed"
+            notes.append(
+                Note("◌", text, Tone.WAITING, "", self._keys(("graph.next", "next problem")))
+            )
+        if numbers.is_task and numbers.waiting and not numbers.limiting:
+            notes.append(Note("◇", f"{plural(numbers.waiting, 'call')} waiting", Tone.WAITING))
+        if sides := self.reading.overlay.processors[processor.name].sides:
+            notes.insert(0, _canary(sides))
+        notes += map(self._wait, numbers.waits)
+        if not notes:
+            state = cards.state(numbers)
+            keeps_up = "Keeps up" if numbers.rate else cards.without_rate(numbers).capitalize()
+            text = keeps_up if state.role is cards.Role.GOOD else state.wordings[0].capitalize()
+            notes.append(Note(state.sign, text, Tone(state.role)))
+        yield from notes
+        if numbers.lock:
+            yield Note("◆", numbers.lock, Tone.PLAIN)
+
+    def _is_about(self, limit: Limit) -> bool:
+        """Return whether the selection is the bottleneck, or one of the tasks that share it evenly."""
+        name = self.target.name
+        if limit.socket:
+            return name in (limit.processor, limit.socket)
+        return name.partition(".")[0] == limit.processor
+
+    def _wait(self, wait: Wait) -> Note:
+        text = wait.sentence(self.now, with_socket=self.target.name != wait.socket)
+        view = ":approvals" if wait.reason == HoldReason.APPROVAL else ":waits"
+        return Note("◌", text, Tone.WAITING, "", [(view, "list them")])
+
+    def _obstacles(self, processor: Processor) -> Iterator[Note]:
+        for name in processor.paused_sockets:
+            if self.target.name in (name, processor.name):
+                finding = findings.paused_socket(processor, name)
+                keys = self._keys(("socket.resume", "resume")) if self.target.name == name else []
+                yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
+        for finding in findings.of_processor(processor)[:1]:
+            if finding.is_failure:
+                keys = self._keys(("look.logs", "logs"), ("look.edit", "edit"))
+                yield Note("✗", finding.text, Tone.BAD, "" if keys else finding.remedy, keys)
+            elif processor.requested_status is not Desired.RUNNING:
+                keys = self._processor_keys(
+                    "processor.resume", "resume", f"resume {processor.name}"
+                )
+                yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
+            else:
+                yield Note("○", finding.text, Tone.WARN, finding.remedy)
+
+    def _failures(self, numbers: ProcessorLive) -> Iterator[Note]:
+        if numbers.dead_letters:
+            text = plural(numbers.dead_letters, "dead letter")
+        elif numbers.failures:
+            text = f"{plural(numbers.failures, 'call')} failed in the last {duration(SPAN)}"
+        else:
+            return
+        keys = self._keys(("look.failures", "traceback and input"))
+        yield Note("✗", text, Tone.BAD, "", [*keys, *retry_hint(self.target, self.key)])
+
+    def _bottleneck(self, processor: Processor, limit: Limit) -> Note:
+        more, keys = limit.concurrency - processor.spec.concurrency, []
+        if 0 < more <= _MOST_PRESSES and self.key("stage.more"):
+            presses = " ".join([*[self.key("stage.more")] * more, self.key("look.open")])
+            keys = [(presses, f"scale to {limit.concurrency}")]
+        elif more > 0:
+            command = f"scale {processor.name}={limit.concurrency}"
+            keys = self._processor_keys("processor.scale", "set the concurrency", command)
+        advice = limit.advice and f"{limit.advice[0].upper()}{limit.advice[1:]}."
+        is_shared = self.target.kind == "socket" and not limit.socket
+        title = f"Processor {processor.name} is the bottleneck" if is_shared else "Bottleneck"
+        return Note("▲", f"{title}: {limit.reason}", Tone.WARN, advice, keys)
+
+    def _plug_note(self, plug: Plug, live: PlugLive) -> Note:
+        if live.delay and not live.has_backlog:
+            keys = self._keys(("look.messages", "show the messages")) if live.delayed else []
+            return Note(DELAY, f"{plural(live.delayed, 'message')} delayed", Tone.PLAIN, "", keys)
+        if not live.has_backlog:
+            flows = bool(live.in_rate or live.out_rate)
+            return Note("●", "Messages pass at once" if flows else "Idle", Tone.GOOD)
+        trend = {Trend.GROWING: ", growing", Trend.SHRINKING: ", shrinking"}.get(live.trend, "")
+        full, empty = live.fills_in, live.drains_in
+        until = f"; full in {span(full)}" if full is not None else ""
+        until = until or (f"; empty in {span(empty)}" if empty else "")
+        advice = f"They wait for {plug.spec.target.partition('.')[0]}."
+        keys = self._keys(("look.messages", "show the messages"))
+        return Note("◇", f"{live.depth:,} waiting{trend}{until}", Tone.WAITING, advice, keys)
+
+    def _other_notes(self, card: str) -> Iterator[Note]:
+        if not self.reading.broker:
+            yield Note("✗", "The broker does not respond: depths are unknown", Tone.BAD)
+        overlay, is_task = self.reading.overlay, self.target.kind == "socket"
+        numbers = overlay.sockets if is_task else overlay.processors
+        dead = [name for name, item in numbers.items() if item.dead_letters and name != card]
+        if dead:
+            keys = self._keys(("graph.next", "next problem"))
+            yield Note("✗", f"{dead[0]} has dead letters", Tone.DIM, "", keys)
+        if (limit := self.reading.limit) and not (card and self._is_about(limit)):
+            cause = (is_task and limit.socket) or limit.processor
+            keys = self._keys(("graph.bottleneck", "show why"))
+            yield Note("▲", f"{cause} limits the flow", Tone.DIM, "", keys)
+
+    def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
+        spec, activity = processor.spec, self.activity
+        yield from _load(processor, numbers)
+        yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
+        yield "duration", Span(_durations(activity), Tone.TIME)
+        if sides := numbers.sides:
+            yield from (("old version", _side(sides.old)), ("new version", _side(sides.new)))
+        for label in ("waiting", "retrying", "delayed"):
+            yield label, Span(f"{getattr(numbers, label) or '':}", Tone.WAITING)
+        yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
+        yield "code", Span(f"network {spec.network}" if spec.network else _source(spec.source))
+        if made := activity.version if activity else None:
+            since = f"{time_of_day(made.at, self.now)} by {made.who}"
+            yield "version", Span(f"{made.network}@{made.version}, {since}")
+        yield "description", Span(one_line(spec.description, 200))
+        yield "timeout", Span(duration(spec.timeout) if spec.timeout else "")
+        yield "rate limit", Span(f"{rate(numbers.rate_limit)}/s" if numbers.rate_limit else "")
+        name = self.target.name
+        sockets = [item for item in self.topology.sockets if name in (item.name, item.processor)]
+        yield from self._connections(sockets)
+
+    def _connections(self, sockets: Sequence[Socket]) -> Iterator[tuple[str, Span]]:
+        names, plugs = {socket.name for socket in sockets}, [p.spec for p in self.topology.plugs]
+        inbound = [plug for plug in plugs if plug.target in names]
+        if self.target.kind != "socket":
+            yield "sockets", Span(", ".join(socket.spec.name for socket in sockets), Tone.NAME)
+        for socket in sockets:
+            yield "schedule", Span(schedule_text(socket.spec.schedule))
+            is_fed = any(plug.argument and plug.target == socket.name for plug in inbound)
+            if is_fed or socket.spec.join.field:
+                yield "join", Span(join_text(socket.spec))
+        yield "from", Span(", ".join(plug.source for plug in inbound), Tone.NAME)
+        yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
+
+
+def _load(processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
+    """Return the concurrency of a processor and its use, or the part of it that a task uses."""
+    used = "" if numbers.utilisation is None else f"{numbers.utilisation:.0%}"
+    if numbers.is_task:
+        yield "processor", Span(f"{processor.name}, concurrency {numbers.desired}")
+        yield "share", Span(used and f"{used} of its time")
+    else:
+        running = "?" if numbers.running is None else numbers.running
+        busy = used and f", {used} busy"
+        yield "concurrency", Span(f"{running} of {numbers.desired}{busy}")
+
+
+def _canary(sides: Sides) -> Note:
+    text = f"Canary @{sides.new.version} gets {sides.new.share:g}% of the runs"
+    if sides.status == RolloutState.UNDECIDED:
+        return Note("▲", f"{text} and is undecided", Tone.WARN, "", [(":rollouts", "decide")])
+    text += f"; {sides.progress:.0%} of the evidence for a promotion"
+    return Note("◇", text, Tone.WAITING, "", [(":rollouts", "promote or abort")])
+
+
+def _side(side: Side) -> Span:
+    median = "" if side.median is None else f", p50 {duration(side.median)}"
+    return Span(f"@{side.version}: {side.failed:,} of {side.calls:,} failed{median}")
+
+
+def retry_hint(target: Target, key: Keys) -> list[tuple[str, str]]:
+    """Return the key that retries all dead letters of a card, if it has any."""
+    found = key("queue.requeue")
+    found = found and key("processor.retry") if target.kind == "processor" else found
+    dead = target.document.get("dead")
+    return [(found, f"retry all {dead:,}" if dead > 1 else "retry")] if found and dead else []
+
+
+def hint_lines(keys: Sequence[tuple[str, str]], width: int) -> list[Line]:
+    """Return keys with their descriptions; none is split between lines."""
+    found: list[Line] = []
+    for key, words in keys:
+        spans = Span(key, Tone.KEY), Span(f" {words}")
+        if found and len(f"{found[-1].text}   {key} {words}") <= width:
+            found[-1] = Line((*found[-1].spans, Span("   "), *spans))
+        else:
+            found += wrap_words(Line(spans), width)
+    return found
+
+
+def note_lines(notes: Sequence[Note], width: int) -> Iterator[Line]:
+    """Yield each note with its advice and its keys, wrapped."""
+    room = max(8, width - 2)
+    for note in notes:
+        rows = wrap_words(line((printable(note.text), note.tone)), room)
+        rows += wrap_words(line((printable(note.advice), Tone.STRONG)), room) if note.advice else []
+        rows += hint_lines(note.keys, room)
+        for number, row in enumerate(rows):
+            yield line(("  " if number else f"{note.sign} ", note.tone), *row.spans)
+
+
+def _fact_lines(facts: Sequence[tuple[str, Span]], width: int) -> list[Line]:
+    """Return the facts that have a value; in two columns if there is room."""
+    column = (width - 2) // 2 if width >= _TWO_COLUMNS else width
+    blocks = [
+        [
+            line((("" if number else label).ljust(_LABEL), Tone.DIM), *row.spans)
+            for number, row in enumerate(
+                wrap_words(line((printable(text), tone)), max(8, column - _LABEL))
+            )
+        ]
+        for label, (text, tone) in facts
+        if text
+    ]
+    if column == width:
+        return [row for block in blocks for row in block]
+    left, right = ([row for block in blocks[side::2] for row in block] for side in (0, 1))
+    return beside([fit(row, column + 2) for row in left], right)
+
+
+def _plug_facts(plug: Plug, live: PlugLive) -> Iterator[tuple[str, Span]]:
+    spec = plug.spec
+    yield "from", Span(spec.source, Tone.NAME)
+    yield "to", Span(spec.target, Tone.NAME)
+    yield "in", Span(f"{rate(live.in_rate)}/s", Tone.IN)
+    yield "out", Span(f"{rate(live.out_rate)}/s", Tone.OUT)
+    yield "carries", Span(f"route {spec.route}" if spec.route else f"each {spec.kind}")
+    yield "argument", Span(spec.argument)
+    yield "delay", Span(spec.delay.text)
+    yield "gathers", Span(spec.gather)
+    yield "on failure", Span(on_failure_text(spec))
+    yield "limit", Span(plural(live.limit, "message") if live.limit else "")
+
+
+def _durations(activity: Activity | None) -> str:
+    calls = activity.calls if activity else ()
+    seconds = [call.duration for call in calls if call.duration is not None]
+    if not seconds:
+        return ""
+    return f"p50 {duration(statistics.median(seconds))}, max {duration(max(seconds))}"
+
+
+def _source(source: Source) -> str:
+    if source.kind is SourceKind.GIT:
+        return f"{source.module} @ {source.commit[:7] or source.ref or 'HEAD'}"
+    return "in the recipe" if source.code else source.module or " ".join(source.command)

@@ -1,0 +1,199 @@
+"""`host`: install, upgrade and remove flowctl on other hosts over SSH, and change their passwords."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from flowctl import exit_codes
+from flowctl.cli.commands.users import check_new
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.management import Management, management_address
+from flowctl.cli.frame.output import print_message, show_table
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.clock import SystemClock
+from flowctl.features.hosts.commands import host_install as install_command
+from flowctl.features.hosts.commands import host_upgrade
+from flowctl.features.hosts.commands.host_commands import (
+    Hosts,
+    Key,
+    Path,
+    find_targets,
+    on_each,
+    show_outcomes,
+    start_progress,
+)
+from flowctl.features.hosts.commands.host_completion import complete_host
+from flowctl.features.hosts.services import (
+    dead_hosts,
+    host_install,
+    host_passwords,
+    host_records,
+    host_removal,
+)
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import HostOutcome, Report
+from flowctl.features.hosts.text.host_outcomes import passwords
+from flowctl.services.access import contexts
+
+app = command_app(group=True)
+
+AllHosts = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[HOST]...",
+        help="All hosts that use the passwords (default: all of the cluster).",
+        autocompletion=complete_host,
+    ),
+]
+
+app.command(name="install", epilog=install_command.EXAMPLES)(install_command.install)
+app.command(name="upgrade", epilog=host_upgrade.EXAMPLES)(host_upgrade.upgrade)
+
+
+@app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
+def status(
+    ctx: typer.Context,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[HOST]...",
+            help="Hosts or @GROUPs to check (default: all of the cluster).",
+            autocompletion=complete_host,
+        ),
+    ] = None,
+    key: Key = "",
+    path: Path = "",
+) -> None:
+    """Show the state of flowctl on hosts."""
+    session = session_of(ctx)
+    with session.control(allow_newer=True) as control:
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
+        with start_progress(session, targets) as progress:
+            found = on_each(
+                targets, lambda host, report: host_install.status(control, host, report), progress
+            )
+        found = host_records.after_status(control, targets, found)
+    show_outcomes(session, found)
+
+
+@app.command(
+    name="passwd",
+    epilog="flowctl host passwd --dry-run\nflowctl host passwd --out new.env",
+)
+def passwd(
+    ctx: typer.Context,
+    hosts: AllHosts = None,
+    account: Annotated[
+        str,
+        typer.Option(
+            "--account",
+            metavar="NAME",
+            help="Account of daemons (default: the users in your URLs).",
+        ),
+    ] = "",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the hosts and the servers; change nothing.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Continue even if hosts or daemons will be locked out.")
+    ] = False,
+    out: Annotated[
+        str,
+        typer.Option(
+            "--out", metavar="FILE", help="Write the new URLs to a file that only you can read."
+        ),
+    ] = "",
+    management: Management = "",
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Replace the passwords of Postgres and RabbitMQ on the servers, on all hosts and here.
+
+    Nothing is restarted, and no call is interrupted. If the command is interrupted, run it again.
+    """
+    session = session_of(ctx)
+    check_new(out)
+    with session.control(allow_newer=True) as control:
+        targets = find_targets(control, hosts or [], {"key": key, "path": path})
+        change = host_passwords.PasswordChange(
+            control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
+            account=account, management=management_address(management),
+        )  # fmt: skip
+        found, logins = change.check(targets), " and ".join(change.logins)
+        if change.is_interrupted:
+            print_message(
+                session.flags, "an earlier change was interrupted; this command completes it"
+            )
+        try:
+            if not force:
+                change.check_all_reached(found)
+            if dry_run:
+                print_message(session.flags, f"would change the passwords of {logins}")
+                return
+            session.confirm(f"Change the passwords of {logins}?", yes=yes)
+            found = change.run(targets, found, force=force)
+            if not change.is_changed:
+                change.check_all_reached(found)
+        finally:
+            show_table(passwords(found, SystemClock().now()), session.flags)
+    print_message(session.flags, f"passwords of {logins} changed")
+    _report_passwords(session, change.urls, found, out)
+
+
+def _report_passwords(
+    session: Session, urls: dict[str, str], found: list[HostOutcome], out: str
+) -> None:
+    """Store new URLs for the user; exit with an error code if hosts do not have them."""
+    for line in host_passwords.update_settings(session.settings, os.environ):
+        print_message(session.flags, line)
+    if out:
+        lines = [f"FLOWCTL_{name.upper()}={shlex.quote(url)}\n" for name, url in urls.items()]
+        contexts.write_private(out, "".join(lines))
+    if failed := [outcome.host for outcome in found if outcome.error]:
+        print_message(
+            session.flags,
+            f"not complete on {', '.join(failed)}: repair, then run this command again",
+        )
+        raise typer.Exit(exit_codes.PARTIAL)
+
+
+@app.command(
+    name="remove", epilog="flowctl host remove host2 --purge\nflowctl host remove host3 --force"
+)
+def remove(
+    ctx: typer.Context,
+    hosts: Hosts,
+    purge: Annotated[
+        bool, typer.Option("--purge", help="Delete logs, environments and the files of tasks, too.")
+    ] = False,
+    force: Annotated[
+        bool, typer.Option("--force", help="Forget hosts that are dead, or have no installation.")
+    ] = False,
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Move the work of hosts to others, stop their agents and uninstall flowctl.
+
+    Files that flowctl did not install are kept.
+    """
+    session = session_of(ctx)
+    with session.control(allow_newer=True) as control:
+        targets = find_targets(control, hosts, {"key": key, "path": path})
+        names = ", ".join(target.name for target in targets)
+        session.confirm(f"Remove flowctl from {names}?", yes=yes)
+
+        def one(host: HostAddress, report: Report) -> HostOutcome:
+            uninstall = partial(host_removal.remove, control, host, report, purge=purge)
+            return dead_hosts.remove_or_forget(control, host, uninstall, report, force=force)
+
+        with start_progress(session, targets) as progress:
+            found = on_each(targets, one, progress)
+    show_outcomes(session, found)

@@ -1,0 +1,116 @@
+"""Parameters and steps that the `host` commands share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+from msgspec.structs import replace
+
+from flowctl import exit_codes
+from flowctl.cli.frame.output import print_message, show_table
+from flowctl.cli.frame.session import Session
+from flowctl.clock import SystemClock
+from flowctl.config.paths import expand
+from flowctl.errors import Refused
+from flowctl.features.hosts.commands.host_completion import complete_host
+from flowctl.features.hosts.commands.host_progress import HostProgress
+from flowctl.features.hosts.services import addresses, host_groups, host_install, host_passwords
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import HostOutcome, Report
+from flowctl.features.hosts.text.host_outcomes import outcomes
+from flowctl.services.access import accounts, secret_values
+from flowctl.services.control import Control
+
+Hosts = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="HOST...",
+        help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP.",
+        autocompletion=complete_host,
+    ),
+]
+Key = Annotated[str, typer.Option("--key", help="SSH private key file (default: as ssh chooses).")]
+Path = Annotated[
+    str,
+    typer.Option(
+        "--path",
+        help="Installation folder (default: /opt/flowctl for root and sudo, else ~/.local/lib/flowctl).",
+    ),
+]
+
+
+def check_cluster(control: Control, targets: list[HostAddress]) -> None:
+    """Check that this user may install hosts, and has URLs that they can use."""
+    host_install.check_shared(control.settings, targets)
+    check_owner(control)
+
+
+def check_owner(control: Control) -> None:
+    """Check that this user may change hosts, and that no change of passwords is under way."""
+    control.may_write()
+    host_passwords.check_complete(control.settings)
+    if own := accounts.current(control):
+        raise Refused(
+            f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
+            remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
+            "see Accounts of daemons in docs/guides/accounts.md",
+        )
+
+
+def secret_keys(session: Session, control: Control) -> str:
+    """Return the keys for secrets that hosts get, and report if this machine has none."""
+    keys = secret_values.keys_for_hosts(control)
+    if not keys:
+        print_message(
+            session.flags,
+            "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
+        )
+    return keys
+
+
+def find_targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
+    """Return the hosts, by default all; options override their remembered addresses."""
+    words = words or [host.address for host in addresses.listed_addresses(control)]
+    found = addresses.resolve_addresses(control, host_groups.members(control, words))
+    return with_options(found, how)
+
+
+def with_options(hosts: list[HostAddress], how: dict[str, str]) -> list[HostAddress]:
+    """Return hosts with the options that the user has given."""
+    given = {name: text for name, text in how.items() if text}
+    if "key" in given:  # stored for commands run from other folders
+        given["key"] = str(expand(given["key"]).absolute())
+    return [
+        replace(host, **given, unconfirmed=tuple(set(host.unconfirmed) - set(given.values())))
+        for host in hosts
+    ]
+
+
+def start_progress(session: Session, hosts: list[HostAddress]) -> HostProgress:
+    """Return the display of the progress on each host."""
+    return HostProgress(session.flags, [host.name for host in hosts])
+
+
+def on_each(
+    hosts: list[HostAddress],
+    act: Callable[[HostAddress, Report], HostOutcome],
+    progress: HostProgress,
+) -> list[HostOutcome]:
+    """Run an operation on all hosts at once."""
+
+    def one(host: HostAddress) -> HostOutcome:
+        return act(host, lambda line: progress.report(host.name, line))
+
+    return host_install.on_each(hosts, one, progress.report, progress.end)
+
+
+def show_outcomes(session: Session, found: list[HostOutcome]) -> None:
+    """Show the outcome for each host; exit with an error code if any failed."""
+    show_table(outcomes(found, SystemClock().now()), session.flags)
+    failed = [outcome.error for outcome in found if outcome.error is not None]
+    if failed:
+        raise typer.Exit(
+            exit_codes.code_of(failed[0]) if len(failed) == len(found) else exit_codes.PARTIAL
+        )

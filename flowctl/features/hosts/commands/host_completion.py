@@ -1,0 +1,24 @@
+"""Shell completion of hosts and their groups."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import typer
+
+from flowctl.cli.frame.completion import read_names
+
+if TYPE_CHECKING:
+    from flowctl.services.control import Control
+
+
+def complete_host(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Complete the name of a host with a flowctl installation, or of a group of hosts."""
+    from flowctl.features.hosts.services.addresses import known_addresses
+    from flowctl.features.hosts.services.host_groups import read_groups
+
+    def names(control: Control) -> list[str]:
+        groups = [f"@{group}" for group in read_groups(control.settings)]
+        return [*(address.name for address in known_addresses(control)), *groups]
+
+    return [name for name in read_names(ctx, names) if name.startswith(incomplete)]

@@ -1,0 +1,66 @@
+"""`host upgrade`: bring a cluster to this release."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.output import print_message
+from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.features.hosts.commands import host_commands
+from flowctl.features.hosts.commands.host_commands import Key, Path
+from flowctl.features.hosts.commands.host_completion import complete_host
+from flowctl.features.hosts.services import host_records
+from flowctl.features.hosts.services.host_install import WheelSet
+from flowctl.features.hosts.services.host_upgrade import Upgrade
+from flowctl.services.control import Control
+from flowctl.services.maintenance import database
+
+EXAMPLES = "flowctl host upgrade\nflowctl host upgrade host1 host2"
+
+
+def upgrade(
+    ctx: typer.Context,
+    hosts: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[HOST]...",
+            help="Hosts as for ssh, [USER@]HOST[:PORT], or @GROUP (default: all).",
+            autocompletion=complete_host,
+        ),
+    ] = None,
+    key: Key = "",
+    path: Path = "",
+    yes: Yes = False,
+) -> None:
+    """Upgrade to this version: migrate the database, and replace the daemons and then the workers of hosts.
+
+    No call is interrupted. If the command is, run it again. A host whose daemons do not work with the new
+    version returns to its earlier one, unless a migration excludes that, and the remaining hosts keep theirs.
+    """
+    session = session_of(ctx)
+    words = hosts or ["@all"]
+    with session.control(allow_older=True) as control:
+        targets = host_commands.find_targets(control, words, {"key": key, "path": path})
+        host_commands.check_owner(control)
+        _confirm_migration(session, control, yes=yes)
+        wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
+        with host_commands.start_progress(session, targets) as progress:
+            found = Upgrade(control, wheels, progress.report).run(targets, progress.end)
+        found = host_records.with_schedulers(control, found)
+        for name in host_records.unlisted_agents(control) if "@all" in words else ():
+            warning = f"agent {name} is not on the list of hosts, and was not upgraded"
+            print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
+    host_commands.show_outcomes(session, found)
+
+
+def _confirm_migration(session: Session, control: Control, *, yes: bool) -> None:
+    found, required = database.schema_versions(control)
+    if found < required:
+        print_message(session.flags, database.CLIENTS_FIRST)
+        session.confirm(
+            f"Migrate the database from schema {found} to {required}? This cannot be undone.",
+            yes=yes,
+        )

@@ -1,0 +1,53 @@
+"""`resident`: commands that `flowctl host` runs on a host; they print one line of JSON."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit, json_line
+from flowctl.cli.frame.session import read_stdin
+from flowctl.clock import SystemClock
+from flowctl.features.hosts.rules import host_install
+from flowctl.features.hosts.rules.host_install import HostConfig
+from flowctl.features.hosts.services import host_daemons, host_trial
+from flowctl.features.hosts.services.host_logins import PasswordRequest
+
+app = command_app(group=True)
+
+
+@app.command(name="settle")
+def activate(
+    api: Annotated[bool, typer.Option("--api", help="Add the HTTP API.")] = False,
+) -> None:
+    """Start the daemons as configured in this installation."""
+    emit(json_line(host_daemons.activate(SystemClock(), adds_api=api)))
+
+
+@app.command(name="try")
+def try_order() -> None:
+    """Log in to the servers with the order that is on stdin."""
+    emit(json_line(host_trial.try_order(host_install.request(read_stdin(), HostConfig))))
+
+
+@app.command(name="look")
+def look() -> None:
+    """Print the state of the agent."""
+    emit(json_line(host_daemons.look()))
+
+
+@app.command(name="passwd")
+def passwd() -> None:
+    """Carry out the step of a change of passwords that is on stdin."""
+    request = host_install.request(read_stdin(), PasswordRequest)
+    emit(json_line(host_daemons.change_passwords(request)))
+
+
+@app.command(name="leave")
+def leave(
+    purge: Annotated[bool, typer.Option("--purge", help="Include logs and environments.")] = False,
+) -> None:
+    """Stop the daemons and their workers, and print the files to remove."""
+    emit(json_line(host_daemons.leave(SystemClock(), purge=purge)))

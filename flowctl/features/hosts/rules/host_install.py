@@ -1,0 +1,313 @@
+"""The steps that install flowctl on another host, derived from a description of the host. Pure.
+
+Each release has a separate folder with a unique name in the installation folder, so that a new release is
+built beside the old one while the old workers continue:
+
+    /opt/flowctl/0.1.0-5f2c81aa-x7ab/   a venv; incomplete ones are never used
+    /opt/flowctl/current                the active release
+    /opt/flowctl/order.json             URLs and options of its daemons, readable by administrators only
+    /opt/flowctl/order.earlier.json     those to return to, while a change is incomplete
+    /opt/flowctl/certificates/          copies of the files that the URLs name
+    /opt/flowctl/home/                  state of daemons that do not run under systemd
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from hashlib import sha256
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.config import installed_cluster, url_files
+from flowctl.errors import InvalidInput, Refused
+
+LEAST = (3, 11)
+ROOT_PATH = "/opt/flowctl"
+USER_PATH = "~/.local/lib/flowctl"
+CURRENT = installed_cluster.CURRENT
+ORDER = installed_cluster.ORDER
+EARLIER_ORDER = "order.earlier.json"
+HOME = "home"
+CERTIFICATES = "certificates"
+PRIVATE = "client-"
+"""The beginning of the names of certificate files that may contain a private key."""
+BUILT = "built"
+"""The last file that the folder of a new release gets."""
+VERSIONS = "versions.txt"
+"""The versions of the dependencies with which this release was tested, in the package `flowctl`."""
+SCHEDULERS = 2
+"""A leading scheduler and a standby."""
+SECRET_KEYS = "secret.keys"
+"""The keys that decrypt secrets of functions, in the folder of a new release until it is activated."""
+EXTRAS = "api,postgres,s3,uv"
+"""uv builds the environments of processors where Debian split `ensurepip` off."""
+
+PROBE = f"""
+import glob, hashlib, importlib.util as u, json, os, re, socket, sys, urllib.parse
+path = os.path.expanduser(sys.argv[1] or ("{ROOT_PATH}" if os.geteuid() == 0 else "{USER_PATH}"))
+path = os.path.abspath(path)
+try:
+    order = json.load(open(os.path.join(path, "{ORDER}")))
+    urls = [order.pop("state"), order.pop("broker")]
+    order["database"] = re.sub(r"^[^/]*//([^/?]*@)?|(:[0-9]+)?([/?].*)?$", "", urls[0]).strip("[]").lower()
+    option = re.compile({url_files.OPTION!r})
+    order["files"] = [urllib.parse.unquote(found[2]) for url in urls for found in option.findall(url)]
+    shared = " ".join(option.sub(lambda found: found.group(1), url) for url in urls)
+    order["cluster"] = hashlib.sha256(shared.encode()).hexdigest()
+except (OSError, ValueError, KeyError):
+    order = None
+current = os.path.realpath(os.path.join(path, "{CURRENT}"))
+built = glob.glob(os.path.join(glob.escape(path), "[0-9]*", "{BUILT}"))
+print(json.dumps(dict(
+    python=sys.version_info[:3], path=path, hostname=socket.gethostname(), order=order,
+    pip=bool(u.find_spec("ensurepip")),
+    release=os.path.basename(current) if os.path.isdir(current) else "",
+    built=sorted(os.path.basename(os.path.dirname(file)) for file in built),
+)))
+"""
+"""Runs on the python of the host, which may be an old version."""
+
+LOGIN = f"""
+is() {{ if "$@"; then echo true; else echo false; fi; }}
+case $1 in "~" | "~/"*) path=$HOME${{1#?}} ;; *) path=$1 ;; esac
+if [ -z "$path" ]; then
+    own=$(is [ -e "$HOME{USER_PATH.removeprefix("~")}/{ORDER}" ])
+    needs_root=$(is [ -e "{ROOT_PATH}/{ORDER}" ])
+else
+    while [ ! -e "$path" ]; do path=$(dirname -- "$path"); done
+    own=$(is [ -w "$path" ])
+    needs_root=true
+fi
+printf '{{"hostname": "%s", "is_root": %s, "has_systemd": %s, "owns_folder": %s, "needs_root": %s}}\\n' \\
+    "$(uname -n)" "$(is [ "$(id -u)" = 0 ])" "$(is [ -d /run/systemd/system ])" "$own" "$needs_root"
+"""
+"""Describes the login and its rights for an installation folder; the host may have no python yet."""
+
+_RELEASE = re.compile(r"\d[\w.]*-[0-9a-f]{8}-\w{4}")
+
+
+class DaemonOptions(Struct, frozen=True, kw_only=True):
+    """Options of the daemons of a host."""
+
+    slots: int = msgspec.field(default=0, name="cpus")
+    """0 means all."""
+    labels: tuple[str, ...] = ()
+    scheduler: bool = False
+
+
+class HostConfig(DaemonOptions, frozen=True, kw_only=True):
+    """The same with the URLs of the servers, which contain passwords: stored in a private file."""
+
+    state: str
+    broker: str
+
+
+class InstalledConfig(DaemonOptions, frozen=True, kw_only=True):
+    """The same as reported by a host: the servers only as a digest."""
+
+    cluster: str
+    database: str = ""
+    """The host name in the URL of its database."""
+    files: tuple[str, ...] = ()
+    """The certificate files in its URLs."""
+
+
+class Login(Struct, frozen=True, kw_only=True):
+    """The user of an SSH connection."""
+
+    hostname: str
+    is_root: bool
+    has_systemd: bool
+    owns_folder: bool
+    """Whether it has an installation in its home, or can write to the chosen folder."""
+    needs_root: bool
+    """Whether, unless it owns the folder, it cannot work without root."""
+
+    @property
+    def prefers_root(self) -> bool:
+        """Whether it should use sudo: for services, or because it must."""
+        return not self.owns_folder and (self.needs_root or self.has_systemd)
+
+
+class HostFacts(Struct, frozen=True, kw_only=True):
+    """Facts about a host."""
+
+    python: tuple[int, int, int]
+    path: str
+    """Where flowctl is, or will be."""
+    hostname: str
+    pip: bool
+    """Whether its python can create a venv with pip."""
+    release: str = ""
+    """The name of the active release; empty if nothing is installed."""
+    order: InstalledConfig | None = None
+    built: tuple[str, ...] = ()
+    """The complete releases in the folder, except those of versions that did not mark them."""
+
+
+class RequestedOptions(Struct, frozen=True, kw_only=True):
+    """Options given by the user; None keeps the present value."""
+
+    slots: int | None = None
+    labels: tuple[str, ...] | None = None
+    scheduler: bool | None = None
+
+
+class InstallStep(Struct, frozen=True, kw_only=True):
+    """One step of an installation: a command to run, or a file to send."""
+
+    run: tuple[str, ...] = ()
+    send: str = ""
+    """The file to send to `to`."""
+    to: str = ""
+    description: str = ""
+
+
+def answer(text: str, kind: type[decoding.T]) -> decoding.T:
+    """Return the answer of a host: its last line, after any output of start-up files.
+
+    Raises:
+        Refused: it is not an answer.
+    """
+    lines = text.strip().splitlines() or [""]
+    try:
+        return decoding.decode(lines[-1], kind)
+    except msgspec.MsgspecError as error:
+        raise Refused(f"unreadable answer from the host: {lines[-1][:200]!r}") from error
+
+
+def request(content: bytes, kind: type[decoding.T]) -> decoding.T:
+    """Return a request that a host has received.
+
+    Raises:
+        InvalidInput: it is incomplete; the error does not quote it, as it may contain passwords.
+    """
+    try:
+        return decoding.decode(content, kind)
+    except msgspec.MsgspecError:
+        raise InvalidInput("the request is incomplete", remedy="try again") from None
+
+
+def check_python(found: HostFacts) -> None:
+    """Refuse a host with an unsupported python.
+
+    Raises:
+        Refused: it is too old.
+    """
+    if found.python < LEAST:
+        version = ".".join(map(str, found.python))
+        raise Refused(
+            f"its python3 is {version}, flowctl needs {LEAST[0]}.{LEAST[1]} or newer",
+            remedy="use another one: --python /usr/bin/python3.12",
+        )
+
+
+def merge_config(
+    known: DaemonOptions | None, requested: RequestedOptions, *, state: str, broker: str
+) -> HostConfig:
+    """Return the options of a host: those given by the user, else the present ones."""
+    before = known or DaemonOptions()
+    return HostConfig(
+        slots=before.slots if requested.slots is None else requested.slots,
+        labels=before.labels if requested.labels is None else requested.labels,
+        scheduler=before.scheduler if requested.scheduler is None else requested.scheduler,
+        state=state,
+        broker=broker,
+    )
+
+
+def cluster(state: str, broker: str) -> str:
+    """Return a digest of the servers' URLs without their files, for users who may not read them."""
+    shared = " ".join(url_files.without_files(url) for url in (state, broker))
+    return sha256(shared.encode()).hexdigest()
+
+
+def copy_name(content: bytes, *, is_private: bool) -> str:
+    """Return the name of the copy of a certificate file.
+
+    >>> copy_name(b"text", is_private=False)
+    'authority-982d9e3eb996f559.pem'
+    """
+    kind = PRIVATE if is_private else "authority-"
+    return f"{kind}{sha256(content).hexdigest()[:16]}.pem"
+
+
+def choose_schedulers(new_hosts: Sequence[str], present: int) -> Sequence[str]:
+    """Return the new hosts that get a scheduler, in a cluster that has `present` ones.
+
+    >>> choose_schedulers(["h1", "h2", "h3"], 0), choose_schedulers(["h4"], 3)
+    (['h1', 'h2'], [])
+    """
+    return new_hosts[: max(0, SCHEDULERS - present)]
+
+
+def is_release(name: str) -> bool:
+    """Return whether a folder name is that of a release.
+
+    >>> is_release("0.1.0-5f2c81aa-x7ab"), is_release("notes")
+    (True, False)
+    """
+    return bool(_RELEASE.fullmatch(name))
+
+
+def same_release(name: str, package: str) -> bool:
+    """Return whether a release was built from a wheel.
+
+    >>> same_release("0.1.0-5f2c81aa-x7ab", "0.1.0-5f2c81aa")
+    True
+    """
+    return name.rpartition("-")[0] == package
+
+
+def build(
+    found: HostFacts, folder: str, *, python: str, wheel: str, pip: str
+) -> Iterator[InstallStep]:
+    """Return the steps that install a release: a separate venv with flowctl and its dependencies.
+
+    `pip` is a wheel of pip, needed for a python of Debian without `ensurepip`.
+
+    Raises:
+        Refused: pip is not available on either side.
+    """
+    if not found.pip and not pip:
+        raise Refused(
+            "its python3 cannot make a venv with pip",
+            remedy="install it there: apt install python3-venv",
+        )
+    inner, tool = f"{folder}/bin/python", f"{folder}/installer"
+    bare = ("--without-pip",) if pip else ()
+    yield InstallStep(run=("mkdir", "-p", found.path))
+    yield InstallStep(
+        run=(python, "-m", "venv", *bare, folder), description=f"making a venv in {folder}"
+    )
+    if pip:
+        yield InstallStep(send=pip, to=f"{folder}/{pip}")
+        yield InstallStep(run=(inner, "-m", "zipfile", "-e", f"{folder}/{pip}", tool))
+    yield InstallStep(send=wheel, to=f"{folder}/{wheel}")
+    yield InstallStep(send=VERSIONS, to=f"{folder}/{VERSIONS}")
+    yield InstallStep(
+        run=(
+            *((inner, f"{tool}/pip") if pip else (inner, "-m", "pip")),
+            *("install", "--quiet", "--no-input", "--disable-pip-version-check"),
+            *("--constraint", f"{folder}/{VERSIONS}"),
+            f"{folder}/{wheel}[{EXTRAS}]",
+        ),
+        description="installing flowctl and what it needs",
+    )
+    yield InstallStep(
+        run=("rm", "-rf", tool, f"{folder}/{wheel}", *([f"{folder}/{pip}"] if pip else []))
+    )
+    yield InstallStep(run=("touch", f"{folder}/{BUILT}"))
+
+
+def options(terms: DaemonOptions) -> tuple[str, ...]:
+    """Return the command line options of an agent.
+
+    >>> options(DaemonOptions(slots=2, labels=("gpu=yes",)))
+    ('--cpus', '2', '--label', 'gpu=yes')
+    """
+    slots = ("--cpus", str(terms.slots)) if terms.slots else ()
+    return (*slots, *(word for label in terms.labels for word in ("--label", label)))

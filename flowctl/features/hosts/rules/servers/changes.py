@@ -1,0 +1,159 @@
+"""Decides whether a host can carry the servers, and what is changed there."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+
+from msgspec import Struct
+
+from flowctl.errors import Refused
+from flowctl.features.hosts.rules.servers import names
+from flowctl.features.hosts.rules.servers.configuration import (
+    AMQP_PORT,
+    ERLANG_PORTS,
+    MANAGEMENT_PORT,
+    NAME,
+    NODE,
+    POSTGRES_PORT,
+)
+from flowctl.features.hosts.rules.servers.facts import Certificate, ServersFacts
+
+FOLDER = "/etc/flowctl-servers"
+"""Has the secrets and the progress of the installation; only root can read it."""
+LIFETIME = timedelta(days=5 * 365)
+RENEWAL = timedelta(days=365)
+"""A certificate that has less time left is renewed."""
+
+_OLDEST = {"debian": 12, "ubuntu": 24}
+"""The first releases with a supported RabbitMQ."""
+_PORTS = (POSTGRES_PORT, AMQP_PORT, MANAGEMENT_PORT, *ERLANG_PORTS)
+_SERVERS = {POSTGRES_PORT: "Postgres", AMQP_PORT: "RabbitMQ"}
+_USE_EXISTING = "to use existing servers, set FLOWCTL_STATE and FLOWCTL_BROKER and omit --servers"
+
+
+class ServersPlan(Struct, frozen=True, kw_only=True):
+    """What is done on the servers' host."""
+
+    name: str
+    """The name of the host in the URLs."""
+    facts: ServersFacts
+    renewal: str = ""
+    """Why the servers get a new certificate; empty if they keep theirs."""
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the servers have never been ready for use."""
+        return not self.facts.is_complete
+
+    @property
+    def stopped(self) -> list[str]:
+        """The servers that do not run."""
+        return [server for port, server in _SERVERS.items() if port not in self.facts.ports]
+
+    @property
+    def changes(self) -> tuple[str, ...]:
+        """The changes in words; empty if there are none."""
+        return tuple(self._first_changes() if self.is_new else self._later_changes())
+
+    def _first_changes(self) -> Iterator[str]:
+        verb = "finish installing" if self.facts.is_begun else "install"
+        yield f"{verb} Postgres and RabbitMQ, with generated passwords and a private authority"
+        ports = f"{POSTGRES_PORT}, {AMQP_PORT} and {MANAGEMENT_PORT}"
+        yield f"open the ports {ports} of {self.name}, for TLS only"
+
+    def _later_changes(self) -> Iterator[str]:
+        if self.facts.url_names[-1:] != (self.name,):
+            yield f"use the name {self.name} in the URLs of the servers"
+        if self.renewal:
+            yield f"renew the certificate of the servers, without a restart: {self.renewal}"
+        if self.stopped:
+            yield f"start {' and '.join(self.stopped)}"
+
+
+def check_host(facts: ServersFacts) -> None:
+    """Check that the servers can be installed on a host, or were installed there by flowctl.
+
+    Raises:
+        Refused: its system is not supported, it has other servers, or ours have lost their data.
+    """
+    _check_system(facts)
+    if facts.is_complete:
+        _check_intact(facts)
+    elif foreign := next(_foreign_servers(facts), ""):
+        raise Refused(
+            f"{foreign}; flowctl changes only servers that it has installed",
+            remedy=f"name another host, or {_USE_EXISTING}",
+        )
+
+
+def make_plan(
+    facts: ServersFacts, name: str, certificates: Sequence[Certificate], now: datetime
+) -> ServersPlan:
+    """Return the plan for a host; `certificates` are the readable ones of its servers."""
+    return ServersPlan(name=name, facts=facts, renewal=_renewal(facts, name, certificates, now))
+
+
+def _check_system(facts: ServersFacts) -> None:
+    major = facts.version.partition(".")[0]
+    is_old = major.isdigit() and int(major) < _OLDEST.get(facts.system, 0)
+    if facts.system not in _OLDEST or is_old:
+        system = f"{facts.system} {facts.version}".strip() or "an unknown system"
+        raise Refused(
+            f"it runs {system}; the servers need Debian 12, Ubuntu 24.04 or a later release",
+            remedy=_USE_EXISTING,
+        )
+    if not facts.has_systemd:
+        raise Refused("it does not run systemd, which starts the servers", remedy=_USE_EXISTING)
+
+
+def _check_intact(facts: ServersFacts) -> None:
+    """Refuse to put empty servers in the place of those that a cluster has used."""
+    present = {
+        "secrets": facts.is_begun,
+        "data of Postgres": NAME in facts.clusters,
+        "data of RabbitMQ": NODE in facts.nodes,
+    }
+    if missing := [what for what, is_present in present.items() if not is_present]:
+        raise Refused(
+            f"the servers that flowctl installed here have lost their {' and '.join(missing)}",
+            remedy=f"restore that from a backup, or purge both servers and remove {FOLDER}",
+        )
+
+
+def _foreign_servers(facts: ServersFacts) -> Iterator[str]:
+    """Yield the signs of servers that flowctl did not install."""
+    own = (NAME, NODE) if facts.is_begun else ()
+    for cluster in facts.clusters:
+        if cluster not in own:
+            yield f'it already has the Postgres cluster "{cluster}"'
+    for node in facts.nodes:
+        if node not in own:
+            yield f'it already has the RabbitMQ node "{node}"'
+    if not facts.is_begun:
+        yield from _obstacles_to_beginning(facts)
+
+
+def _obstacles_to_beginning(facts: ServersFacts) -> Iterator[str]:
+    for package in facts.packages:
+        yield f"it already has the package {package}"
+    if facts.has_rabbitmq_settings:
+        yield "it already has files in /etc/rabbitmq"
+    for port in _PORTS:
+        if port in facts.ports:
+            yield f"a program already listens on its port {port}"
+
+
+def _renewal(
+    facts: ServersFacts, name: str, certificates: Sequence[Certificate], now: datetime
+) -> str:
+    if facts.is_renewing:
+        return "the last renewal was interrupted"
+    if len(certificates) < len(_SERVERS):
+        return "it is missing"
+    for certificate in certificates:
+        if certificate.expires_at - now < RENEWAL:
+            return f"it is valid until {certificate.expires_at:%Y-%m-%d}"
+        if lacking := names.certified_names(facts, name) - certificate.names:
+            return f"it lacks {', '.join(sorted(lacking))}"
+    return ""

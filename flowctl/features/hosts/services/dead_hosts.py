@@ -1,0 +1,84 @@
+"""Forgets hosts from which flowctl cannot be removed, because they no longer exist or answer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from flowctl.errors import FlowError, Refused
+from flowctl.features.hosts.services import addresses
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import SILENCE, HostOutcome, Report
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.hosts import Host
+from flowctl.model.states import GONE, AgentStatus
+from flowctl.services import change_log, waiting
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+
+
+def remove_or_forget(
+    control: Control,
+    host: HostAddress,
+    remove: Callable[[], HostOutcome],
+    report: Report,
+    *,
+    force: bool,
+) -> HostOutcome:
+    """Remove flowctl from a host, and the host from the list; with `force` the latter also if the former fails."""
+    try:
+        outcome = remove()
+    except FlowError as error:
+        if host.name not in {known.name for known in addresses.known_addresses(control)}:
+            raise
+        if not force:
+            advice = f"if the host is gone for good: flowctl host remove {host.name} --force"
+            error.remedy = "; ".join(filter(None, (error.remedy, advice)))
+            raise
+        forget(control, host, report)
+        message = f"nothing was deleted there: {error.message}"
+        return HostOutcome(host.name, "forgotten", agent=host.agent, message=message)
+    addresses.forget(control, replace(host, agent=outcome.agent))
+    return outcome
+
+
+def forget(control: Control, host: Host, report: Report) -> None:
+    """Delete a host, its agent and its scheduler from the cluster, without contacting it.
+
+    Raises:
+        Refused: its agent still sends heartbeats.
+    """
+    control.may_write()
+    for agent in fleet.agents(control):
+        if agent.name == host.agent_name:
+            _remove_agent(control, agent, report)
+    addresses.forget(control, host)
+    command = f"flowctl host remove {host.name} --force"
+    change_log.note(control, "remove", command, (f"host/{host.name}",), "forgotten")
+
+
+def _remove_agent(control: Control, agent: Agent, report: Report) -> None:
+    if agent.status not in GONE:
+        _await_silence(control, agent, report)
+        control.store.fleet.mark_agents([agent.name], AgentStatus.LOST, term=None)
+    fleet.remove_agent(control, agent.name, force=True)
+
+
+def _await_silence(control: Control, agent: Agent, report: Report) -> None:
+    """Wait until the last heartbeat of an agent is old; raise `Refused` at a new one."""
+    silence = max(0.0, (control.clock.now() - agent.heartbeat_at).total_seconds())
+    deadline = control.clock.monotonic() + SILENCE - silence
+    sentence = f"waiting up to {SILENCE:g} s for a heartbeat of agent {agent.name}"
+
+    def look() -> waiting.ConditionState:
+        present = fleet.agent(control, agent.name)
+        is_gone = present.status in GONE
+        if not is_gone and present.heartbeat_at != agent.heartbeat_at:
+            raise Refused(
+                f"it is not forgotten, because agent {agent.name} still sends heartbeats",
+                remedy=f"flowctl agent stop {agent.name}",
+            )
+        return waiting.ConditionState(is_gone or control.clock.monotonic() >= deadline, sentence)
+
+    waiting.until(look, control.clock, on_change=report)

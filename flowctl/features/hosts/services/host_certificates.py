@@ -1,0 +1,82 @@
+"""Copies the certificate files that the URLs name to a host.
+
+The name of a copy is a digest of its content. So a new certificate changes the URLs of the host, and is
+tried, introduced and taken back like any other change of them.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from flowctl.config.url_files import NamedFile, files_in, with_files
+from flowctl.errors import Misconfigured
+from flowctl.features.hosts.rules.host_install import CERTIFICATES, HostConfig, HostFacts, copy_name
+from flowctl.features.hosts.services.ssh import Shell
+
+_IS_THERE = '[ ! -s "$1" ] || echo yes'
+"""A copy that is in use is not sent again: the daemons could not read the new file at first."""
+_DIGEST = '[ ! -r "$1" ] || sha256sum < "$1"'
+
+
+def deliver(shell: Shell, found: HostFacts, order: HostConfig) -> HostConfig:
+    """Send the files in the URLs of an order; return the order with their paths on the host.
+
+    Raises:
+        Misconfigured: a file cannot be read here.
+    """
+    copies = {}
+    for file in _files(order):
+        if _has_own(shell, found, file):
+            shell.report(f"uses its own {file.path}")
+            continue
+        copies[file.path] = _copy_path(found, file)
+        shell.run(["mkdir", "-p", f"{found.path}/{CERTIFICATES}"])
+        if shell.run(["sh", "-c", _IS_THERE, "sh", copies[file.path]]).split()[-1:] != ["yes"]:
+            shell.send(_read(file), copies[file.path])
+    return replace(
+        order, state=with_files(order.state, copies), broker=with_files(order.broker, copies)
+    )
+
+
+def are_delivered(found: HostFacts, order: HostConfig) -> bool:
+    """Return whether the daemons of a host use the files of an order, or copies of them.
+
+    Raises:
+        Misconfigured: a file cannot be read here.
+    """
+    used = _files_in_use(found)
+    return all(file.path in used or _copy_path(found, file) in used for file in _files(order))
+
+
+def _files(order: HostConfig) -> list[NamedFile]:
+    return list(dict.fromkeys([*files_in(order.state), *files_in(order.broker)]))
+
+
+def _copy_path(found: HostFacts, file: NamedFile) -> str:
+    return f"{found.path}/{CERTIFICATES}/{copy_name(_read(file), is_private=file.is_of_client)}"
+
+
+def _files_in_use(found: HostFacts) -> tuple[str, ...]:
+    return found.order.files if found.order else ()
+
+
+def _has_own(shell: Shell, found: HostFacts, file: NamedFile) -> bool:
+    """Return whether the host uses a file of this path already, or has another identity in it."""
+    if file.path in _files_in_use(found):
+        return True
+    if not file.is_of_client or not file.path.startswith("/"):
+        return False
+    there = shell.run(["sh", "-c", _DIGEST, "sh", file.path]).split()
+    return there[-1:] == ["-"] and there[-2] != sha256(_read(file)).hexdigest()
+
+
+def _read(file: NamedFile) -> bytes:
+    try:
+        return Path(file.path).read_bytes()
+    except OSError as error:
+        raise Misconfigured(
+            f"cannot read {file.path}, which a URL names: {error.strerror}"
+        ) from error

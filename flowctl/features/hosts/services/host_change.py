@@ -1,0 +1,142 @@
+"""Gives one host a release and an order: they are tried first, and taken back if the daemons fail.
+
+The earlier order stays on the host until the change is complete. So the next run knows that a change
+was interrupted, and that workers may still have the old URLs.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import msgspec
+
+from flowctl import failpoints
+from flowctl.errors import FlowError, Refused
+from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
+from flowctl.features.hosts.services import (
+    host_access,
+    host_certificates,
+    host_install,
+    host_launcher,
+)
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_daemons import Resident
+from flowctl.features.hosts.services.host_install import HostOutcome, Report
+from flowctl.features.hosts.services.host_trial import Trial
+from flowctl.features.hosts.services.ssh import Shell
+from flowctl.features.hosts.services.worker_replacement import replace_workers
+from flowctl.model.cluster.fleet import Agent
+from flowctl.services.control import Control
+
+
+@dataclass(frozen=True)
+class HostChange:
+    """A release that is built on a host, and an order whose URLs work there."""
+
+    host: HostAddress
+    found: HostFacts
+    release: str
+    order: HostConfig
+    needs_new_workers: bool
+    was_interrupted: bool
+    """Whether an earlier change is incomplete."""
+    adds_api: bool = False
+
+    @property
+    def is_first(self) -> bool:
+        """Whether the host has no daemons yet."""
+        return not (self.found.release and self.found.order)
+
+
+def try_out(
+    shell: Shell, host: HostAddress, found: HostFacts, release: str, order: HostConfig
+) -> HostChange:
+    """Send the certificates of an order, and let the host log in to the servers with it.
+
+    Raises:
+        Refused: it cannot; its daemons are not affected.
+    """
+    order = host_certificates.deliver(shell, found, order)
+    words = [f"{found.path}/{release}/bin/flowctl", "resident", "try"]
+    trial = plans.answer(shell.run_with_secrets(words, msgspec.json.encode(order)), Trial)
+    for file in trial.own_files if trial.has_new_urls else ():
+        shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
+    is_renewed = found.release not in ("", release)
+    needs_new_workers = trial.has_new_urls or trial.was_interrupted or is_renewed
+    return HostChange(host, found, release, order, needs_new_workers, trial.was_interrupted)
+
+
+def carry_out(control: Control, change: HostChange, report: Report) -> HostOutcome:
+    """Let the daemons and workers of a host use a release and an order.
+
+    Raises:
+        FlowError: they fail; a host that had daemons has returned to its earlier state, if possible.
+    """
+    earlier = f"{change.found.path}/{plans.EARLIER_ORDER}"
+    with host_access.connect(change.host, report) as shell:
+        # After an interruption, the order to return to is the one before that change.
+        if not (change.is_first or change.was_interrupted):
+            host_install.copy_order(shell, f"{change.found.path}/{plans.ORDER}", earlier)
+        old_workers = _workers(control, change)
+        try:
+            began, agent = _start(control, shell, change)
+        except FlowError as error:
+            if change.is_first:
+                raise
+            raise _take_back(control, change, old_workers, error, report) from error
+        shell.run(["rm", "-f", "--", earlier])
+    if change.is_first and began.command != str(host_launcher.SHARED):
+        report(f"the command flowctl is {began.command} there")
+    return host_install.outcome(change.host, _describe(change, began), began, agent)
+
+
+def _start(control: Control, shell: Shell, change: HostChange) -> tuple[Resident, Agent]:
+    began, agent = host_install.activate(
+        control, shell, change.found, change.release, change.order, adds_api=change.adds_api
+    )
+    if change.order.scheduler:
+        host_install.check_scheduler(shell, f"{change.found.path}/{change.release}")
+    failpoints.reach("hosts.activated")
+    if change.needs_new_workers:
+        replace_workers(control, agent.name, shell.report)
+    return began, agent
+
+
+def _workers(control: Control, change: HostChange) -> set[int]:
+    """Return the pids of the workers of a host."""
+    workers = control.store.fleet.workers()
+    return {worker.pid for worker in workers if worker.agent == change.found.hostname}
+
+
+def _describe(change: HostChange, began: Resident) -> str:
+    if not (began.is_restarted or change.needs_new_workers or change.adds_api):
+        return "unchanged"
+    if not change.found.release:
+        return "installed"
+    return "changed" if change.release == change.found.release else "upgraded"
+
+
+def _take_back(
+    control: Control, change: HostChange, old_workers: set[int], error: FlowError, report: Report
+) -> Refused:
+    """Let a host use its earlier release and order; return the error for the user."""
+    report(f"taking the change back: {error.message}")
+    found = change.found
+    earlier = f"{found.path}/{plans.EARLIER_ORDER}"
+    try:
+        # A new connection, as the failure may be the loss of the other one.
+        with host_access.connect(change.host, report) as shell:
+            host_install.copy_order(shell, earlier, f"{found.path}/{found.release}/{plans.ORDER}")
+            _, agent = host_install.start_release(control, shell, found, found.release)
+            if change.needs_new_workers:
+                new_workers = _workers(control, change) - old_workers
+                replace_workers(control, agent.name, report, pids=new_workers)
+            if not change.was_interrupted:  # else older workers may have the URLs of that change
+                shell.run(["rm", "-f", "--", earlier])
+    except FlowError as second:
+        return Refused(
+            f"{error.message}; taking the change back failed: {second.message}",
+            remedy=second.remedy or error.remedy,
+        )
+    return Refused(f"the change was taken back: {error.message}", remedy=error.remedy)

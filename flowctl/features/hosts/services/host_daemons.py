@@ -1,0 +1,346 @@
+"""The daemons that `flowctl host` installed on this machine. These functions run on the host, over SSH.
+
+For root they are systemd services, if systemd is running. Otherwise they are background processes as with
+`flowctl up`, which only the next `flowctl host install` restarts.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import socket
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.clock import Clock
+from flowctl.config import passwords
+from flowctl.config.credentials import SECRET_KEYS, SERVERS, STORE
+from flowctl.config.settings import Settings, load
+from flowctl.config.url_files import files_in
+from flowctl.errors import Refused
+from flowctl.features.hosts.rules import host_install
+from flowctl.features.hosts.rules.host_install import HostConfig
+from flowctl.features.hosts.services import host_launcher, host_logins, systemd_units
+from flowctl.features.hosts.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
+from flowctl.process.workers import running_workers
+from flowctl.services import waiting
+from flowctl.services.daemons import local_daemons
+from flowctl.system.files import write_atomically
+from flowctl.system.processes import command_lines
+
+KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
+"""The directories that the daemons write to under systemd."""
+_SERVICE_PASSWORDS = KEPT[0] / "data" / "passwords.json"
+_OWN_FILES = (
+    host_install.CURRENT, host_install.ORDER, host_install.EARLIER_ORDER, host_install.CERTIFICATES,
+)  # fmt: skip
+
+
+class Resident(Struct, frozen=True, kw_only=True):
+    """The agent of this machine."""
+
+    agent: str
+    keeper: str
+    """`systemd`, or `nobody` for a background process."""
+    release: str
+    pid: int
+    """0 if it is not running."""
+    sentence: str
+    """Its last status line."""
+    is_restarted: bool = msgspec.field(default=False, name="anew")
+    """Whether it has just been started."""
+    scheduler_error: str = ""
+    """The last words of the scheduler, if the host should run one and does not."""
+    command: str = ""
+    """The path by which users run flowctl there; only known after an activation."""
+
+
+class RemovableFiles(Struct, frozen=True, kw_only=True):
+    """Files that can be removed after the daemons ended, and files that are not from flowctl."""
+
+    ours: tuple[str, ...]
+    others: tuple[str, ...]
+
+
+def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
+    """Activate this release, and run the daemons as configured in its order file.
+
+    The HTTP API stays once it is installed.
+
+    Raises:
+        Refused: they cannot be started.
+    """
+    release = Path(sys.prefix).resolve()
+    place = release.parent
+    content = (release / host_install.ORDER).read_bytes()
+    order = decoding.decode(content, HostConfig)
+    before = _order(place)
+    begun = release / "begun"
+    earlier = (place / host_install.CURRENT).resolve()
+    renewed = earlier != release
+    changed = before != order or renewed or begun.exists()
+    changed |= _install_keys(release / host_install.SECRET_KEYS, place)
+    # Write the configuration before the start, so that a failed start can be inspected and repeated.
+    begun.touch()
+    if before:
+        _pass_on_passwords(before, order, _files(order, place).passwords)
+    if by_systemd():
+        host_launcher.share_order(release / host_install.ORDER)
+    (release / host_install.ORDER).replace(place / host_install.ORDER)
+    _point(place / host_install.CURRENT, release)
+    command = host_launcher.add_link(place, is_service=by_systemd())
+    if by_systemd():
+        if before and before.scheduler and not order.scheduler:
+            systemd_units.uninstall(["schedulerd"])
+        is_restarted = _start_units(order, _services(order, place), changed=changed)
+        if adds_api:
+            _add_api()
+    else:
+        is_restarted = _start_processes(order, place, clock, changed=changed)
+    begun.unlink()
+    _prune(place, {release, earlier})
+    _prune_certificates(place, [order, before, read_order(place / host_install.EARLIER_ORDER)])
+    return msgspec.structs.replace(look(), is_restarted=is_restarted, command=command)
+
+
+def look() -> Resident:
+    """Return the state of the agent on this machine.
+
+    Raises:
+        Refused: none was installed.
+    """
+    release = Path(sys.prefix).resolve()
+    order = _required_order(release.parent)
+    if by_systemd():
+        unit = next(
+            unit
+            for unit in systemd_units.status()
+            if unit.name == systemd_units.unit_name("agentd")
+        )
+        pid, sentence = unit.pid, unit.sentence or systemd_units.last_words("agentd")
+    else:
+        members = local_daemons.recorded_daemons(_settings(order, release.parent).paths)
+        agent = next((member for member in members if member.program == "agentd"), None)
+        pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
+        sentence = local_daemons.last_words(agent) if agent else "it has never been started"
+    keeper = "systemd" if by_systemd() else "nobody"
+    name = socket.gethostname()
+    return Resident(
+        agent=name, keeper=keeper, release=release.name, pid=pid, sentence=sentence,
+        scheduler_error=_scheduler_error(order, release.parent) if order.scheduler else "",
+    )  # fmt: skip
+
+
+def _scheduler_error(order: HostConfig, place: Path) -> str:
+    if by_systemd():
+        name = systemd_units.unit_name("schedulerd")
+        runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
+        return "" if runs else systemd_units.last_words("schedulerd")
+    for member in local_daemons.recorded_daemons(_settings(order, place).paths):
+        if member.program == "schedulerd":
+            return "" if local_daemons.is_alive(member) else local_daemons.last_words(member)
+    return "it has never been started"
+
+
+def change_passwords(request: PasswordRequest) -> PasswordAnswer:
+    """Carry out a step of `flowctl host passwd`.
+
+    Raises:
+        Refused: nothing was installed, or the step is impossible.
+    """
+    place = Path(sys.prefix).resolve().parent
+    files = _files(_required_order(place), place)
+    try:
+        return host_logins.run(request, files)
+    except OSError as error:
+        raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
+
+
+def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
+    """Stop the daemons and all their workers, and return what can be removed."""
+    place = Path(sys.prefix).resolve().parent
+    order = _order(place)
+    ours = host_launcher.find_link(place, is_service=by_systemd())
+    ours += [place / name for name in _OWN_FILES]
+    if by_systemd() and order:
+        systemd_units.uninstall((*_services(order, place), systemd_units.PODMAN))
+        if not any(unit.installed for unit in systemd_units.status()):
+            ours += [STORE / f"flowctl.{name}" for name in (*SERVERS, SECRET_KEYS)]
+            ours += KEPT if purge else [_SERVICE_PASSWORDS]
+    elif order:
+        paths = _settings(order, place).paths
+        local_daemons.stop(paths, local_daemons.alive(paths), clock)
+        ours.append(paths.passwords)
+    _end_workers(place, clock)
+    ours += [place / host_install.HOME] if purge else []
+    ours += [path for path in place.iterdir() if host_install.is_release(path.name)]
+    others = sorted(str(path) for path in place.iterdir() if path not in ours)
+    return RemovableFiles(ours=tuple(str(our) for our in ours), others=tuple(others))
+
+
+def _install_keys(sent: Path, place: Path) -> bool:
+    """Add keys that decrypt secrets to those of the agent; return whether they are new."""
+    if not sent.exists():
+        return False
+    home = place / host_install.HOME / "data" / "secret.keys"
+    target = STORE / f"flowctl.{SECRET_KEYS}" if by_systemd() else home
+    known = target.read_text().split() if target.exists() else []
+    keys = dict.fromkeys([*known, *sent.read_text().split()])
+    target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_atomically(target, "".join(f"{key}\n" for key in keys).encode())
+    sent.unlink()
+    return len(keys) > len(known)
+
+
+def _files(order: HostConfig, place: Path) -> HostFiles:
+    if by_systemd():
+        return HostFiles(place, _SERVICE_PASSWORDS, STORE)
+    return HostFiles(place, _settings(order, place).paths.passwords, None)
+
+
+def _pass_on_passwords(before: HostConfig, order: HostConfig, file: Path) -> None:
+    """Give changed passwords to the workers, which are not restarted."""
+    for old, new in ((before.state, order.state), (before.broker, order.broker)):
+        password = passwords.password_of(new)
+        is_same_user = passwords.login_of(old) == passwords.login_of(new) != ""
+        if is_same_user and password != passwords.password_of(old) and file.parent.is_dir():
+            passwords.replace(file, old, password)
+
+
+def _required_order(place: Path) -> HostConfig:
+    order = _order(place)
+    if order is None:
+        raise Refused("flowctl host has installed nothing here", remedy="flowctl host install HOST")
+    return order
+
+
+def by_systemd() -> bool:
+    """Return whether the daemons of this user are services."""
+    return os.geteuid() == 0 and systemd_units.present()
+
+
+def _order(place: Path) -> HostConfig | None:
+    return read_order(place / host_install.ORDER)
+
+
+def read_order(file: Path) -> HostConfig | None:
+    """Return the order in a file; None if it is missing or damaged."""
+    try:
+        return decoding.decode(file.read_bytes(), HostConfig)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
+def _services(order: HostConfig, place: Path) -> list[str]:
+    """Return the daemons of this installation, also those that `service install` has added."""
+    ordered = {"agentd": True, "schedulerd": order.scheduler, "api": False}
+    return [
+        program
+        for program, is_ordered in ordered.items()
+        if is_ordered or systemd_units.installed_command(program).startswith(f"{place}/")
+    ]
+
+
+def _start_units(order: HostConfig, programs: list[str], *, changed: bool) -> bool:
+    STORE.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for name, url in (("state", order.state), ("broker", order.broker)):
+        write_atomically(STORE / f"flowctl.{name}", url.encode())
+    states = {unit.name: unit.active for unit in systemd_units.status()}
+    # `enable --now` would only wait for a daemon that is starting with the earlier order.
+    ran = [name for name, state in states.items() if state in ("active", "activating")]
+    for program in programs:
+        is_replaced = changed and systemd_units.unit_name(program) in ran
+        systemd_units.install([program], options=host_install.options(order), restarts=is_replaced)
+    return changed or states[systemd_units.unit_name("agentd")] != "active"
+
+
+def _add_api() -> None:
+    """Start the HTTP API; a new unit that fails is removed, or it would fail every later activation."""
+    is_new = not systemd_units.installed_command("api")
+    try:
+        systemd_units.install(["api"])
+    except Refused:
+        if is_new:
+            systemd_units.uninstall(["api"])
+        raise
+
+
+def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
+    settings = _settings(order, place)
+    running = local_daemons.alive(settings.paths)
+    if (
+        running
+        and not changed
+        and len(running) == len(local_daemons.recorded_daemons(settings.paths))
+    ):
+        return False
+    local_daemons.stop(settings.paths, running, clock)
+    request = local_daemons.StartRequest(
+        agents=(settings.agent,), options=host_install.options(order), scheduler=order.scheduler
+    )
+    local_daemons.start(settings, request, detached=True)
+    return True
+
+
+def _settings(order: HostConfig, place: Path) -> Settings:
+    plain = {name: text for name, text in os.environ.items() if not name.startswith("FLOWCTL_")}
+    return load(
+        plain
+        | {
+            "FLOWCTL_HOME": str(place / host_install.HOME),
+            "FLOWCTL_STATE": order.state,
+            "FLOWCTL_BROKER": order.broker,
+        }
+    )
+
+
+def _point(link: Path, release: Path) -> None:
+    aside = link.with_suffix(".new")
+    aside.unlink(missing_ok=True)
+    aside.symlink_to(release.name)
+    aside.replace(link)
+
+
+def _prune(place: Path, kept: set[Path]) -> None:
+    """Remove old releases, except those to keep and those that a worker still runs from."""
+    used = {word for _, words in command_lines() for word in words}
+    old = [
+        path for path in place.iterdir() if host_install.is_release(path.name) and path not in kept
+    ]
+    for path in old:
+        if not any(word.startswith(str(path)) for word in used):
+            shutil.rmtree(path)
+
+
+def _prune_certificates(place: Path, orders: list[HostConfig | None]) -> None:
+    """Remove the copies of certificates that none of these orders names."""
+    urls = [url for order in orders if order for url in (order.state, order.broker)]
+    named = {Path(file.path).name for url in urls for file in files_in(url)}
+    for copy in (place / host_install.CERTIFICATES).glob("*.pem"):
+        if copy.name not in named:
+            copy.unlink()
+
+
+def _end_workers(place: Path, clock: Clock) -> None:
+    """End workers that are still running without their agent, after their running calls."""
+    for pid in _workers(place):
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGTERM)
+    sentence = "workers finish their running calls"
+    waiting.until(lambda: waiting.ConditionState(not _workers(place), sentence), clock)
+
+
+def _workers(place: Path) -> set[int]:
+    """Return the pids of the workers of an installation."""
+    own = (os.getpid(), os.getppid())
+    return {
+        worker.pid
+        for worker in running_workers()
+        if worker.python.startswith(f"{place}/") and worker.pid not in own
+    }

@@ -1,0 +1,85 @@
+"""Groups of hosts: `@NAME` on the command line.
+
+A group is the hosts whose agents have a label, or a personal list in `hosts.toml`, beside the configuration file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from flowctl.config import toml_source
+from flowctl.config.settings import Settings
+from flowctl.config.toml_source import Written
+from flowctl.errors import NotFound
+from flowctl.features.hosts.services import addresses
+from flowctl.model.networks.naming import nearest
+from flowctl.services.control import Control
+
+FILE = "hosts.toml"
+ALL = "all"
+"""The group of all hosts of the cluster."""
+
+
+def read_groups(settings: Settings) -> dict[str, tuple[str, ...]]:
+    """Return the groups of `hosts.toml`.
+
+    Raises:
+        Misconfigured: the file is not a list of host names for each group.
+    """
+    written = toml_source.read(settings.paths.config.parent / FILE)
+    return {name: _names(written, name, value) for name, value in written.document.items()}
+
+
+def _names(written: Written, group: str, value: object) -> tuple[str, ...]:
+    if not isinstance(value, list) or not all(isinstance(name, str) and name for name in value):
+        raise written.wrong(
+            [group],
+            f'group "{group}" is not a list of hosts',
+            remedy=f'{group} = ["host1", "host2"]',
+        )
+    return tuple(value)
+
+
+def members(control: Control, words: Sequence[str]) -> list[str]:
+    """Return host names with each `@GROUP` replaced by its hosts, each once.
+
+    Raises:
+        NotFound: there is no such group.
+    """
+    if not any(word.startswith("@") for word in words):
+        return list(words)
+    groups = read_groups(control.settings)
+    known = addresses.known_addresses(control)
+    found: dict[str, str] = {}
+    waiting, seen = list(words), set[str]()
+    while waiting:
+        word = waiting.pop(0)
+        if not word.startswith("@"):
+            found.setdefault(addresses.resolve(word, known).name, word)
+        elif word not in seen:  # groups may contain groups
+            seen.add(word)
+            waiting = [*_hosts(control, word[1:], groups), *waiting]
+    return list(found.values())
+
+
+def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
+    if group in groups:
+        return groups[group]
+    known = addresses.listed_addresses(control)
+    if group == ALL and known:
+        return [host.address for host in known]
+    labels = {name: agent.labels for name, agent in control.store.hosts.agents().items()}
+    key, _, value = group.partition("=")
+    labelled = [
+        host.address
+        for host in known
+        if key in (own := labels.get(host.agent_name, {})) and value in ("", own[key])
+    ]
+    if not labelled:
+        near = nearest(group, [*groups, *{key for own in labels.values() for key in own}])
+        raise NotFound(
+            "group", group, near=near,
+            remedy=f"give hosts this label (flowctl host install HOST --label {key}={value or 'yes'}),"
+            f' or list them in {control.settings.paths.config.parent / FILE}: {group} = ["host1"]',
+        )  # fmt: skip
+    return labelled

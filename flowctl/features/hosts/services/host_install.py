@@ -1,0 +1,405 @@
+"""The steps on a host that the `host` commands share: examine it, build a release, and activate it.
+
+`planning.host_install` decides on the steps; they are executed here, on several hosts in parallel.
+"""
+
+from __future__ import annotations
+
+import queue
+import secrets
+import threading
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from urllib.parse import parse_qs, urlsplit
+
+import msgspec
+
+from flowctl.config.addresses import nodes_of
+from flowctl.config.settings import Settings, redact
+from flowctl.errors import FlowError, NotFound, Refused, TimedOut
+from flowctl.features.hosts.rules import host_install
+from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
+from flowctl.features.hosts.services import wheels
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_access import connect
+from flowctl.features.hosts.services.host_daemons import Resident
+from flowctl.features.hosts.services.ssh import LONG, Shell
+from flowctl.features.hosts.services.wheels import Wheel
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.hosts import HostAgent
+from flowctl.model.states import GONE
+from flowctl.services import waiting
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+
+AT_ONCE = 50
+"""Hosts that are served at the same time."""
+START_TIMEOUT = 60.0
+"""Seconds for a started agent to register in the state database."""
+SILENCE = 30.0
+"""Seconds without a heartbeat after which an agent counts as dead, also if no scheduler has noticed."""
+_LOOK = 5.0
+_LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
+
+Report = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class HostOutcome:
+    """The outcome on one host."""
+
+    host: str
+    done: str
+    """`installed`, `upgraded`, `changed`, `unchanged`, `removed` ..., or `failed`."""
+    agent: str = ""
+    status: str = ""
+    release: str = ""
+    keeper: str = ""
+    message: str = ""
+    error: FlowError | None = field(default=None, compare=False)
+    scheduler: str = ""
+    """The role of its scheduler; empty if it has none."""
+
+
+@dataclass(frozen=True)
+class WheelSet:
+    """The wheels that are sent, and the keys that decrypt secrets of functions."""
+
+    own: Wheel = field(default_factory=wheels.own)
+    pip: Wheel | None = field(default_factory=wheels.pip)
+    secret_keys: str = ""
+
+
+def on_each(
+    hosts: Sequence[HostAddress],
+    act: Callable[[HostAddress], HostOutcome],
+    report: Callable[[str, str], None],
+    ended: Callable[[str], None] = lambda _name: None,
+) -> list[HostOutcome]:
+    """Run an operation on many hosts in parallel; a failure on one does not affect the others.
+
+    `ended` is called with the name of each host that is finished.
+    """
+    slots = threading.Semaphore(AT_ONCE)
+    finished: queue.SimpleQueue[tuple[str, HostOutcome | Exception]] = queue.SimpleQueue()
+
+    def one(host: HostAddress) -> None:
+        with slots:
+            try:
+                finished.put((host.name, act(host)))
+            except FlowError as error:
+                finished.put((host.name, failure(host, error, report)))
+            except Exception as error:  # noqa: BLE001 - raised below, in the waiting thread
+                finished.put((host.name, error))
+
+    # Daemon threads: Ctrl-C does not wait for them; commands on a host run to their end.
+    for host in hosts:
+        threading.Thread(target=one, args=(host,), daemon=True).start()
+    found = {}
+    for _ in hosts:
+        name, outcome = finished.get()
+        found[name] = outcome
+        ended(name)
+    return [_sound(found[host.name]) for host in hosts]
+
+
+def failure(host: HostAddress, error: FlowError, report: Callable[[str, str], None]) -> HostOutcome:
+    """Report an error on a host, and return it as the outcome."""
+    report(host.name, f"error: {error.message}")
+    if error.remedy:
+        report(host.name, f"try: {error.remedy}")
+    return HostOutcome(host.name, "failed", message=error.message, error=error)
+
+
+def _sound(outcome: HostOutcome | Exception) -> HostOutcome:
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
+def check_shared(settings: Settings, hosts: Sequence[HostAddress]) -> None:
+    """Check that other hosts can reach the servers, before anything is changed.
+
+    Raises:
+        Refused: a URL refers to this machine only.
+    """
+    remote = [host.name for host in hosts if not host.bare.startswith(_LOCAL)]
+    for name, url in (("state", settings.state), ("broker", settings.broker)):
+        file = url.startswith(("sqlite:", "embedded:"))
+        if file or (remote and is_local(url)):
+            other = remote[0] if remote else "a host that is reached by ssh"
+            raise Refused(
+                f"{other} cannot reach the {name} {redact(url)}: it is local to this machine",
+                remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to servers that all hosts reach",
+            )
+
+
+def is_local(url: str) -> bool:
+    """Return whether a server of a URL is reachable only from its own machine.
+
+    >>> is_local("amqp://me@localhost/"), is_local("postgresql:///db"), is_local("amqp://mq/")
+    (True, True, False)
+    """
+    parts = [urlsplit(node) for node in nodes_of(url)]
+    listed = parse_qs(parts[0].query).get("host", [""])[0].split(",")
+    hosts = [part.hostname for part in parts if part.hostname] or listed
+    return any(not host or host.startswith(("/", *_LOCAL)) for host in hosts)
+
+
+def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
+    """Check that no other agent has the name of the host, which will be the name of its agent.
+
+    Raises:
+        Refused: an agent of that name is running, and is not installed by `flowctl host` there.
+    """
+    taken = any(agent.name == found.hostname and agent.status not in GONE for agent in agents)
+    if taken and not found.release:
+        raise Refused(
+            f'an agent "{found.hostname}" is already running, on another host or started manually on this one',
+            remedy="give the host a unique name, or stop that agent: "
+            f"flowctl agent stop {found.hostname}",
+        )
+
+
+def outcome(host: HostAddress, done: str, began: Resident, agent: Agent) -> HostOutcome:
+    """Return the outcome on a host whose agent runs."""
+    return HostOutcome(
+        host.name, done, agent=agent.name, status=agent.status, release=began.release,
+        keeper=began.keeper, message=agent.sentence,
+    )  # fmt: skip
+
+
+def examine(shell: Shell, host: HostAddress) -> HostFacts:
+    """Return the facts about a host.
+
+    Raises:
+        Refused: its python is too old.
+    """
+    found = probe(shell, host)
+    host_install.check_python(found)
+    return found
+
+
+def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -> str:
+    """Install this version beside the active one, unless it is there; return the name of its release."""
+    present = (found.release, *found.built)
+    release = next((name for name in present if host_install.same_release(name, sent.own.name)), "")
+    if not release:
+        release = f"{sent.own.name}-{secrets.token_hex(2)}"
+        _build(shell, found, f"{found.path}/{release}", host.python, sent)
+    if found.release not in ("", release):
+        _keep_extensions(shell, f"{found.path}/{found.release}", f"{found.path}/{release}")
+    if sent.secret_keys:
+        file = f"{found.path}/{release}/{host_install.SECRET_KEYS}"
+        shell.send(sent.secret_keys.encode(), file)
+    return release
+
+
+def activate(
+    control: Control,
+    shell: Shell,
+    found: HostFacts,
+    release: str,
+    order: HostConfig | None = None,
+    *,
+    adds_api: bool = False,
+) -> tuple[Resident, Agent]:
+    """Let the daemons of a host run an installed release, and wait until its agent has registered.
+
+    Without an order, the host keeps its URLs and options.
+
+    Raises:
+        Refused: a daemon cannot be started.
+        TimedOut: the agent did not register in time.
+    """
+    file = f"{found.path}/{release}/{host_install.ORDER}"
+    if order is None:
+        copy_order(shell, f"{found.path}/{host_install.ORDER}", file)
+    else:
+        shell.send(msgspec.json.encode(order), file)
+    return start_release(control, shell, found, release, adds_api=adds_api)
+
+
+def copy_order(shell: Shell, source: str, target: str) -> None:
+    """Copy an order file on a host, in one step and readable by its owner only."""
+    script = 'umask 077; cat -- "$1" > "$2.new" && mv -f -- "$2.new" "$2"'
+    shell.run(["sh", "-c", script, "sh", source, target])
+
+
+def start_release(
+    control: Control, shell: Shell, found: HostFacts, release: str, *, adds_api: bool = False
+) -> tuple[Resident, Agent]:
+    """Activate a release whose folder contains an order; raises as `activate` does."""
+    folder = f"{found.path}/{release}"
+    fleet.recall_agents(control, [found.hostname])
+    activate = [f"{folder}/bin/flowctl", "resident", "settle", *(["--api"] if adds_api else [])]
+    began = host_install.answer(shell.run(activate, timeout=LONG), Resident)
+    if began.is_restarted:
+        shell.report(f"agent {began.agent} started; waiting until it registers")
+    agent = _await_agent(control, shell, folder, began)
+    shell.report(f"agent {agent.name} is {agent.status} with {plural(agent.slots, 'slot')}")
+    return began, agent
+
+
+def check_scheduler(shell: Shell, folder: str) -> None:
+    """Check that the scheduler of a host runs.
+
+    Raises:
+        Refused: it has ended.
+    """
+    if scheduler_error := look(shell, folder).scheduler_error:
+        raise Refused(
+            f"the scheduler ended: {scheduler_error}", remedy="flowctl doctor on that host"
+        )
+
+
+def probe(shell: Shell, host: HostAddress) -> HostFacts:
+    """Return the facts about a host, whatever its version of Python."""
+    return host_install.answer(
+        shell.run([host.python, "-c", host_install.PROBE, host.path]), HostFacts
+    )
+
+
+def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
+    """Return the state of flowctl on a host.
+
+    Raises:
+        NotFound: it is not installed there.
+    """
+    with connect(host, report) as shell:
+        found = require_installed(shell, host)
+        there = look(shell, f"{found.path}/{host_install.CURRENT}")
+    agent = find_agent(control, there.agent)
+    ended = there.scheduler_error and f"the scheduler ended: {there.scheduler_error}"
+    return HostOutcome(
+        host.name, "runs" if there.pid else "ended",
+        agent=there.agent, status=agent.status if agent else "unknown",
+        release=there.release, keeper=there.keeper, message=ended or there.sentence,
+    )  # fmt: skip
+
+
+def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
+    """Return the facts about a host that has flowctl.
+
+    Raises:
+        NotFound: it is not installed there.
+    """
+    found = probe(shell, host)
+    check_installed(host, found)
+    return found
+
+
+def check_installed(host: HostAddress, found: HostFacts) -> None:
+    """Raise `NotFound` unless a host has an active release."""
+    if not found.release:
+        raise NotFound(
+            "flowctl",
+            f"{host.name}:{found.path}",
+            remedy="if it is installed elsewhere, add --path",
+        )
+
+
+def check_same(control: Control, shell: Shell, host: HostAddress, found: HostFacts) -> None:
+    """Check that a host has an installation for this cluster.
+
+    If this user has other URLs, as through an SSH tunnel, its agent must send heartbeats to this database;
+    a recovered backup has the same agents, but no heartbeats.
+
+    Raises:
+        NotFound: it has none.
+        Refused: it belongs to another cluster.
+    """
+    if not found.release or found.order is None:
+        raise NotFound(
+            "flowctl",
+            f"{host.name}:{found.path}",
+            remedy=f"flowctl host install {host.address}",
+        )
+    if found.order.cluster == host_install.cluster(control.settings.state, control.settings.broker):
+        return
+    there = look(shell, f"{found.path}/{host_install.CURRENT}")
+    agent = control.store.hosts.agents().get(there.agent)
+    if (
+        not there.pid
+        or agent is None
+        or agent.pid != there.pid
+        or not _has_heartbeats(control, agent)
+    ):
+        raise Refused(
+            "it belongs to another cluster, or uses other URLs for this one while its agent does not run",
+            remedy=f"select its --context, or move it to this one: flowctl host install {host.address}",
+        )
+
+
+def _has_heartbeats(control: Control, agent: HostAgent) -> bool:
+    def look() -> waiting.ConditionState:
+        now = control.store.hosts.agents().get(agent.name, agent)
+        return waiting.ConditionState(now.heartbeat_at != agent.heartbeat_at, "no heartbeat")
+
+    try:
+        waiting.until(look, control.clock, timeout=SILENCE, longest=0.5)
+    except TimedOut:
+        return False
+    return True
+
+
+def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: WheelSet) -> None:
+    files = {wheel.file: wheel.content for wheel in (sent.own, sent.pip) if wheel}
+    files[host_install.VERSIONS] = wheels.tested_versions()
+    pip = sent.pip.file if sent.pip else ""
+    try:
+        for step in host_install.build(found, folder, python=python, wheel=sent.own.file, pip=pip):
+            if step.description:
+                shell.report(step.description)
+            if step.send:
+                shell.send(files[step.send], step.to)
+            else:
+                shell.run(step.run, timeout=LONG)
+    except FlowError:
+        shell.run(["rm", "-rf", "--", folder])
+        raise
+
+
+def _keep_extensions(shell: Shell, earlier: str, folder: str) -> None:
+    program = [
+        f"{folder}/bin/python",
+        "-P",
+        "-m",
+        "flowctl.features.hosts.services.installed_extensions",
+    ]
+    if names := host_install.answer(shell.run([*program, earlier], timeout=LONG), list[str]):
+        shell.report(f"kept the extensions and what they need: {', '.join(names)}")
+
+
+def look(shell: Shell, folder: str) -> Resident:
+    """Return the state of the daemons of a host, as the release in `folder` sees it."""
+    return host_install.answer(shell.run([f"{folder}/bin/flowctl", "resident", "look"]), Resident)
+
+
+def find_agent(control: Control, name: str) -> Agent | None:
+    """Return an agent; None if the cluster has none of this name."""
+    return next((agent for agent in fleet.agents(control) if agent.name == name), None)
+
+
+def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -> Agent:
+    """Wait until the started process has registered in the state database."""
+    there, deadline = began, control.clock.monotonic() + START_TIMEOUT
+
+    def is_registered() -> waiting.ConditionState:
+        agent = find_agent(control, there.agent)
+        has_reported = bool(agent and agent.pid == there.pid and agent.status not in GONE)
+        return waiting.ConditionState(has_reported, there.sentence)
+
+    while True:
+        try:
+            waiting.until(is_registered, control.clock, timeout=_LOOK, longest=0.5)
+            return fleet.agent(control, there.agent)
+        except TimedOut:
+            there = look(shell, folder)
+        if not there.pid or control.clock.monotonic() > deadline:
+            how = "ended" if not there.pid else f"has not registered after {START_TIMEOUT:g} s"
+            raise TimedOut(
+                f"agent {there.agent} {how}: {there.sentence}",
+                remedy="flowctl doctor on that host",
+            )

@@ -1,0 +1,157 @@
+"""The steps of `flowctl host passwd` that run on a host, over SSH. No process is restarted.
+
+The URLs in `order.json` and in the credential files are for daemons that start later. Running ones, and their
+workers, read `flowctl.config.passwords`.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from flowctl import decoding
+from flowctl.config import passwords
+from flowctl.config.credentials import SERVERS, read_secret
+from flowctl.errors import Refused
+from flowctl.features.hosts.rules.host_install import ORDER, HostConfig
+from flowctl.system.files import open_atomically
+
+
+class PasswordStep(StrEnum):
+    """A step on a host; each can be repeated."""
+
+    CHECK = "check"
+    """Change nothing."""
+    OFFER = "offer"
+    """Let processes try the new passwords when the present ones are refused."""
+    FINISH = "finish"
+    """Keep only the new passwords, after the servers have accepted them."""
+
+
+class PasswordRequest(Struct, frozen=True, kw_only=True):
+    """A step for the logins of one cluster."""
+
+    step: PasswordStep
+    logins: dict[str, str]
+    """The new password of each login; empty for a check."""
+
+
+class PasswordAnswer(Struct, frozen=True, kw_only=True):
+    """The outcome of a step."""
+
+    agent: str
+    is_used: bool
+    """Whether the host has a URL with one of the logins."""
+
+
+@dataclass(frozen=True)
+class HostFiles:
+    """The files of a host that contain passwords."""
+
+    place: Path
+    """The folder of the installation."""
+    passwords: Path
+    credentials: Path | None
+    """The folder of the credential files, if the daemons run under systemd."""
+
+
+def run(request: PasswordRequest, files: HostFiles) -> PasswordAnswer:
+    """Carry out a step.
+
+    Raises:
+        Refused: a process of this host would be locked out.
+        Unavailable: a server does not accept its new password.
+    """
+    order = decoding.decode((files.place / ORDER).read_bytes(), HostConfig)
+    stored = {file: read_secret(file) for file in _credential_files(files)}
+    urls = _with_logins([order.state, order.broker, *stored.values()], request, files)
+    new = {url: request.logins[passwords.login_of(url)] for url in urls}
+    if request.step is PasswordStep.OFFER:
+        for url, password in new.items():
+            passwords.add(files.passwords, url, password)
+    if request.step is PasswordStep.FINISH:
+        for url, password in new.items():
+            log_in(passwords.with_password(url, password))
+            passwords.replace(files.passwords, url, password)
+        _store(order, stored, {url: passwords.with_password(url, new[url]) for url in new}, files)
+    return PasswordAnswer(agent=socket.gethostname(), is_used=bool(urls))
+
+
+def log_in(url: str) -> None:
+    """Open a new connection to a server, with only the password in its URL.
+
+    Raises:
+        Unavailable: it does not answer, or refuses the login.
+    """
+    from flowctl.broker.connect import open_broker
+    from flowctl.state.store import open_store
+
+    if url.startswith("amqp"):
+        with closing(open_broker(url, name="flowctl host passwd")) as broker:
+            broker.check()
+    else:
+        with closing(open_store(url)) as store:
+            store.check()
+
+
+def rewrite(file: Path, text: str) -> None:
+    """Replace the content of a file in one step; it keeps its owner and its mode."""
+    file = file.resolve()
+    before = file.stat()
+    with open_atomically(file) as stream:
+        os.fchown(stream.fileno(), before.st_uid, before.st_gid)
+        os.fchmod(stream.fileno(), before.st_mode & 0o777)
+        stream.write(text.encode())
+
+
+def _credential_files(files: HostFiles) -> Iterator[Path]:
+    """Yield the common files, and those of single daemons."""
+    if files.credentials:
+        for name in SERVERS:
+            yield from sorted(files.credentials.glob(f"flowctl*.{name}"))
+
+
+def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) -> list[str]:
+    """Return the URLs whose passwords change.
+
+    Raises:
+        Refused: it is unclear whether a URL is one of them, or which password is valid.
+    """
+    users = {login.partition("@")[0] for login in request.logins}
+    found: dict[str, set[str]] = {}
+    for url in filter(passwords.password_of, urls):
+        login = passwords.login_of(url)
+        if login in request.logins:
+            valid = passwords.password_of(passwords.renew_url(files.passwords, url))
+            found.setdefault(login, set()).add(valid)
+        if login.partition("@")[0] in users and login not in request.logins:
+            raise Refused(
+                f"it uses {login}: another cluster, or another address of this one",
+                remedy="use the same addresses everywhere: flowctl host install HOST",
+            )
+        if len(found.get(login, ())) > 1:
+            raise Refused(
+                f"its files contain different passwords for {login}",
+                remedy="correct its credential files, or run: flowctl host install HOST",
+            )
+    return [url for url in urls if passwords.password_of(url) and passwords.login_of(url) in found]
+
+
+def _store(
+    order: HostConfig, stored: dict[Path, str], new: dict[str, str], files: HostFiles
+) -> None:
+    """Replace URLs in the files from which daemons start."""
+    for file, url in stored.items():
+        if url in new:
+            rewrite(file, f"{new[url]}\n")
+    state, broker = (new.get(url, url) for url in (order.state, order.broker))
+    changed = msgspec.structs.replace(order, state=state, broker=broker)
+    rewrite(files.place / ORDER, msgspec.json.encode(changed).decode())

@@ -1,0 +1,107 @@
+"""Removes flowctl from a host, after its work has moved to other hosts."""
+
+from __future__ import annotations
+
+from flowctl.config.credentials import SECRET_KEYS, STORE
+from flowctl.errors import Refused
+from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules.host_install import HostFacts
+from flowctl.features.hosts.services import host_access, host_daemons, host_install
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_daemons import RemovableFiles
+from flowctl.features.hosts.services.host_install import (
+    START_TIMEOUT,
+    HostOutcome,
+    Report,
+    find_agent,
+)
+from flowctl.features.hosts.services.ssh import LONG, Shell
+from flowctl.model.states import GONE, Desired
+from flowctl.services import waiting
+from flowctl.services.cluster import fleet, running_calls
+from flowctl.services.control import Control
+
+
+def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) -> HostOutcome:
+    """Remove flowctl from a host, also if its installation has failed; other files are kept.
+
+    Raises:
+        NotFound: it is not installed there.
+        Refused: it belongs to another cluster.
+    """
+    control.may_write()
+    with host_access.connect(host, report) as shell:
+        found = host_install.probe(shell, host)
+        if found.built and not found.release:
+            _delete(shell, found, found.built[-1], purge=purge)
+            return HostOutcome(host.name, "removed")
+        host_install.check_installed(host, found)
+        if found.order:
+            host_install.check_same(control, shell, host, found)
+        there = host_install.look(shell, f"{found.path}/{plans.CURRENT}")
+        if there.pid:
+            _empty(control, there.agent, report)
+        _delete(shell, found, plans.CURRENT, purge=purge)
+    if found.order and found.order.scheduler:
+        _warn_of_few_schedulers(control, there.agent, report)
+    reason = ""
+    try:
+        if find_agent(control, there.agent):
+            fleet.remove_agent(control, there.agent)
+    except Refused as error:
+        reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
+    return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
+
+
+def _warn_of_few_schedulers(control: Control, removed: str, report: Report) -> None:
+    left = [one for one in fleet.schedulers(control) if one.is_running and one.host != removed]
+    has_others = any(agent.name != removed for agent in fleet.agents(control))
+    if has_others and len(left) < plans.SCHEDULERS:
+        report(f"warning: the cluster now has no {'standby scheduler' if left else 'scheduler'}")
+        report("try: flowctl host install HOST --scheduler")
+
+
+def _delete(shell: Shell, found: HostFacts, release: str, *, purge: bool) -> None:
+    """Stop the daemons and delete the files of the installation."""
+    program = f"{found.path}/{release}/bin/flowctl"
+    words = [program, "resident", "leave", *(["--purge"] if purge else [])]
+    remains = plans.answer(shell.run(words, timeout=LONG), RemovableFiles)
+    shell.run(["rm", "-rf", "--", *_key_files(found, remains), *remains.ours], timeout=LONG)
+    if remains.others:
+        shell.report(f"not removed: {', '.join(remains.others)}")
+    else:
+        shell.run(["rmdir", "--", found.path])
+
+
+def _key_files(found: HostFacts, remains: RemovableFiles) -> list[str]:
+    """Return the agent's own copies of the keys for secrets; hosts with 0.5.0 do not list them."""
+    files = [f"{found.path}/{plans.HOME}/data/{plans.SECRET_KEYS}"]
+    if str(STORE / f"flowctl.{SECRET_KEYS}") in remains.ours:  # no service is left
+        files.append(f"{host_daemons.KEPT[0]}/data/{plans.SECRET_KEYS}")
+    return files
+
+
+def _empty(control: Control, name: str, report: Report) -> None:
+    """Stop an agent after its running calls; without any, wait only for a while."""
+    if find_agent(control, name) is None:
+        return
+    fleet.request_agent(control, name, Desired.STOPPED)
+    deadline = control.clock.monotonic() + START_TIMEOUT
+
+    def look() -> waiting.ConditionState:
+        nonlocal deadline
+        agent, now = find_agent(control, name), control.clock.monotonic()
+        if agent is None or agent.status in GONE:
+            return waiting.ConditionState(True, "")
+        sentence = f"agent {name} finishes its running calls"
+        calls = running_calls.describe(control, "agent", name)
+        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < START_TIMEOUT:
+            deadline = now + START_TIMEOUT
+            sentence = (
+                f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
+            )
+        if now >= deadline:
+            report(f"agent {name} did not stop within {START_TIMEOUT:g} s and is terminated")
+        return waiting.ConditionState(now >= deadline, sentence)
+
+    waiting.until(look, control.clock, on_change=report, longest=0.5)

@@ -1,0 +1,109 @@
+"""Looks at a host before an installation, and describes what that will change. Nothing is changed here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from flowctl.errors import Denied, Refused
+from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, InstalledConfig
+from flowctl.features.hosts.services import (
+    host_access,
+    host_certificates,
+    host_install,
+    host_python,
+)
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_install import Report
+
+
+@dataclass(frozen=True)
+class SurveyedHost:
+    """A host as it was before the installation."""
+
+    host: HostAddress
+    """With the interpreter that was found."""
+    hostname: str
+    found: HostFacts | None
+    """None if it has no Python yet."""
+    has_services: bool
+    denial: Denied | None = None
+    """Why it has no services, although it has systemd."""
+
+    @property
+    def order(self) -> InstalledConfig | None:
+        """The options of its daemons; None if it has none."""
+        return self.found.order if self.found and self.found.release else None
+
+
+def survey(host: HostAddress, report: Report) -> SurveyedHost:
+    """Return the state of a host.
+
+    Raises:
+        Refused: it has no suitable Python, and cannot get one.
+    """
+    with host_access.enter(host, report) as access:
+        python = host_python.find(access.shell, host.python, is_root=access.is_root)
+        host = replace(host, python=python or host.python)
+        found = host_install.examine(access.shell, host) if python else None
+    return SurveyedHost(host, access.login.hostname, found, access.has_services, access.denial)
+
+
+def check_services(surveyed: SurveyedHost, purpose: str) -> None:
+    """Check that the daemons of a host will be services; `purpose` is what needs that.
+
+    Raises:
+        Denied: the login cannot become root.
+        Refused: there is another reason.
+    """
+    if denial := surveyed.denial:
+        raise Denied(f"{purpose} needs root, but {denial.message}", remedy=denial.remedy)
+    if not surveyed.has_services:
+        raise Refused(
+            f"{purpose} needs systemd, and an installation of root",
+            remedy="if a user has installed it, remove it first: flowctl host remove HOST",
+        )
+
+
+def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterator[str]:
+    """Yield the changes that give a host this order and the release of this wheel."""
+    found = surveyed.found
+    if found is None:
+        yield "install python3"
+    before = surveyed.order
+    if found is None or before is None:
+        daemons = "an agent and a scheduler" if order.scheduler else "an agent"
+        kind = "under systemd" if surveyed.has_services else "in the background"
+        place = f" in {found.path}" if found else ""
+        yield f"install flowctl{place}, and run {daemons} {kind}"
+        before = InstalledConfig(cluster="", scheduler=order.scheduler)
+    elif not plans.same_release(found.release, package):
+        yield f"replace {found.release} by {package}, then its workers"
+    if found and surveyed.order and order.state and has_other_urls(found, order):
+        yield "try the new URLs and certificates, then give them to its daemons and workers"
+    if order.slots != before.slots:
+        yield f"set its slots to {order.slots or 'one per core'}"
+    if order.labels != before.labels:
+        yield f"set its labels to {', '.join(order.labels)}"
+    if order.scheduler != before.scheduler:
+        yield "add a scheduler" if order.scheduler else "remove its scheduler"
+
+
+def has_other_urls(found: HostFacts, order: HostConfig) -> bool:
+    """Return whether the daemons of a host have other URLs or certificates than those of an order."""
+    cluster = plans.cluster(order.state, order.broker)
+    is_same = found.order is not None and found.order.cluster == cluster
+    return not (is_same and host_certificates.are_delivered(found, order))
+
+
+def warnings(surveyed: SurveyedHost) -> Iterator[str]:
+    """Yield what the user may not expect of the installation."""
+    if surveyed.has_services:
+        return
+    why = f", because {surveyed.denial.message}" if surveyed.denial else ""
+    yield f"warning: its daemons are no services and do not start after a reboot{why}"
+    if surveyed.denial:
+        yield f"try: {surveyed.denial.remedy}"

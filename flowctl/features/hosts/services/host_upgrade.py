@@ -1,0 +1,248 @@
+"""Upgrades a cluster: its database, then the daemons of its hosts, then their workers.
+
+1. On all hosts at once, the new version is installed beside the active one; this changes nothing that runs.
+2. The database is migrated, if all hosts are prepared.
+3. One host after the other is switched and checked, and returns to its earlier version if the new one fails.
+   Hosts with a scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
+4. On one host after the other, the workers of earlier versions are replaced.
+
+The first failure ends the upgrade, so at most one host is ever without a working agent. Each step finds out
+what is left to do, so an interrupted upgrade can be repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+from flowctl import __version__
+from flowctl.errors import FlowError
+from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules.host_install import HostFacts
+from flowctl.features.hosts.services import addresses, host_install, installed_schema
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_access import connect
+from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
+from flowctl.features.hosts.services.ssh import Shell
+from flowctl.features.hosts.services.worker_replacement import replace_workers
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.releases import PREVIOUS
+from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
+from flowctl.services import waiting
+from flowctl.services.control import Control
+from flowctl.text.formatting import first_of, plural
+
+_HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
+_DATABASE, _CLUSTER = "database", "cluster"
+"""In place of the name of a host in reports."""
+_OTHER_WORKERS = """
+import sys
+from flowctl.process.workers import running_workers
+print([worker.pid for worker in running_workers() if sys.argv[1] not in worker.python.split("/")])
+"""
+
+
+@dataclass(frozen=True)
+class PreparedHost:
+    """A host with the new version installed, which still runs the old one."""
+
+    host: HostAddress
+    found: HostFacts
+    release: str
+    """The new release."""
+    has_scheduler: bool
+    obstacle: str
+    """Why the host cannot return to the old version; empty if it can."""
+
+
+class Upgrade:
+    """The upgrade of some hosts to this version."""
+
+    def __init__(
+        self, control: Control, sent: WheelSet, report: Callable[[str, str], None]
+    ) -> None:
+        self._control, self._sent, self._report = control, sent, report
+        self._prepared: dict[str, PreparedHost] = {}
+        self._outcomes: dict[str, HostOutcome] = {}
+        self._failed = ""
+        """The host whose failure has ended the upgrade."""
+
+    def run(self, hosts: Sequence[HostAddress], ended: Callable[[str], None]) -> list[HostOutcome]:
+        """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
+        found, required = self._control.store.schema()
+        if found < required:
+            self._control.store.check_migratable()
+        prepared = host_install.on_each(
+            hosts, lambda host: self._prepare(host, max(found, required)), self._report
+        )
+        self._outcomes = {outcome.host: outcome for outcome in prepared}
+        for name in self._outcomes.keys() - self._prepared.keys():
+            ended(name)
+        if found < required:
+            self._migrate()
+        ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
+        ready.sort(key=lambda item: item.has_scheduler)
+        for item in ready:
+            self._record(self._switch(item))
+        for item in ready:
+            self._record(self._replace_workers(item))
+            ended(item.host.name)
+        self._report_remaining()
+        return [self._outcomes[host.name] for host in hosts]
+
+    def _record(self, outcome: HostOutcome) -> None:
+        self._outcomes[outcome.host] = outcome
+        if outcome.error and not self._failed:
+            self._failed = outcome.host
+
+    def _migrate(self) -> None:
+        """Migrate, unless a host could not be prepared: that can be repaired before the step without return."""
+        for outcome in list(self._outcomes.values()):
+            self._record(outcome)
+        if self._failed:
+            self._report(_DATABASE, f"not migrated: repair {self._failed}, or name the other hosts")
+        else:
+            self._report(_DATABASE, "migrating")
+            self._report(_DATABASE, f"migrated: {', '.join(self._control.store.migrate())}")
+            addresses.known_addresses(self._control)  # shares the list of an earlier release
+
+    def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
+        """Replace the workers of other releases, unless a host has failed."""
+        host, outcome = prepared.host, self._outcomes[prepared.host.name]
+        if self._failed:
+            if outcome.done != "upgraded":
+                return outcome
+            return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
+        try:
+            with connect(host, self._reporter(host)) as shell:
+                pids = other_workers(shell, prepared.found.path, prepared.release)
+            count = replace_workers(self._control, outcome.agent, self._reporter(host), pids=pids)
+        except FlowError as error:
+            failure = host_install.failure(host, error, self._report)
+            return replace(outcome, done=failure.done, message=failure.message, error=error)
+        if not count:
+            return outcome
+        return replace(outcome, done="upgraded", message=f"{plural(count, 'worker')} replaced")
+
+    def _report_remaining(self) -> None:
+        if any(outcome.error for outcome in self._outcomes.values()):
+            self._report(
+                _CLUSTER, "the upgrade is not complete: repair, then run this command again"
+            )
+            return
+        agents = self._control.store.fleet.agents()
+        others = [a.name for a in agents if a.version != __version__ and a.status not in GONE]
+        if others:
+            self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
+        if gone := [a.name for a in agents if a.version == PREVIOUS and a.status in GONE]:
+            self._report(_CLUSTER, f"agents of {PREVIOUS} that may return: {first_of(gone)}")
+            self._report(_CLUSTER, f"try: upgrade them, or flowctl agent rm {gone[0]}")
+
+    def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
+        with connect(host, self._reporter(host)) as shell:
+            found = host_install.examine(shell, host)
+            host_install.check_same(self._control, shell, host, found)
+            has_scheduler = bool(found.order and found.order.scheduler)
+            obstacle = self._find_obstacle(shell, host, found, schema)
+            release = host_install.prepare(shell, found, host, self._sent)
+        self._prepared[host.name] = PreparedHost(host, found, release, has_scheduler, obstacle)
+        return HostOutcome(host.name, "prepared", release=release)
+
+    def _find_obstacle(self, shell: Shell, host: HostAddress, found: HostFacts, schema: int) -> str:
+        folder = f"{found.path}/{found.release}"
+        obstacle = installed_schema.start_obstacle(shell, host.python, folder, schema)
+        if obstacle:
+            self._report(
+                host.name,
+                f"warning: {found.release} cannot start again, so the host cannot return to it: {obstacle}",
+            )
+        return obstacle
+
+    def _reporter(self, host: HostAddress) -> Report:
+        return lambda line: self._report(host.name, line)
+
+    def _switch(self, prepared: PreparedHost) -> HostOutcome:
+        """Let a host run the new version, unless an earlier host failed."""
+        host, found = prepared.host, prepared.found
+        if self._failed:
+            message = f"not upgraded, because {self._failed} failed"
+            return HostOutcome(host.name, "skipped", release=found.release, message=message)
+        before = served_deployments(self._control, found.hostname)
+        try:
+            return self._activate(prepared, prepared.release, before)
+        except FlowError as error:
+            outcome = host_install.failure(host, error, self._report)
+            if prepared.release == found.release:
+                return outcome  # it ran this version before, so there is no earlier one
+        return self._return(prepared, outcome)
+
+    def _return(self, prepared: PreparedHost, outcome: HostOutcome) -> HostOutcome:
+        """Let a host run its earlier version again after the new one failed."""
+        host, earlier = prepared.host, prepared.found.release
+        if prepared.obstacle:
+            message = f"{outcome.message}; cannot return to {earlier}: {prepared.obstacle}"
+            return replace(outcome, message=message)
+        self._report(host.name, f"returning to {earlier}")
+        try:
+            back = self._activate(prepared, earlier, frozenset())
+        except FlowError as error:
+            host_install.failure(host, error, self._report)
+            message = f"{outcome.message}; returning to {earlier} failed: {error.message}"
+            return replace(outcome, message=message)
+        message = f"returned to the earlier version: {outcome.message}"
+        return replace(back, done="failed", message=message, error=outcome.error)
+
+    def _activate(
+        self, prepared: PreparedHost, release: str, before: frozenset[str]
+    ) -> HostOutcome:
+        host = prepared.host
+        with connect(host, self._reporter(host)) as shell:
+            began, agent = host_install.activate(self._control, shell, prepared.found, release)
+            if began.is_restarted:
+                agent = await_health(self._control, agent, before)
+            if prepared.has_scheduler:
+                host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
+        addresses.note_upgraded(self._control, host, agent.name, scheduler=prepared.has_scheduler)
+        return host_install.outcome(
+            host, "upgraded" if began.is_restarted else "unchanged", began, agent
+        )
+
+
+def other_workers(shell: Shell, path: str, release: str) -> list[int]:
+    """Return the process IDs of the workers on a host that do not run a release of its installation."""
+    words = [f"{path}/{release}/bin/python", "-P", "-c", _OTHER_WORKERS, release]
+    return plans.answer(shell.run(words), list[int])
+
+
+def served_deployments(control: Control, agent: str) -> frozenset[str]:
+    """Return the names of the deployments that an agent serves."""
+    found = control.store.fleet.deployments(agent=agent)
+    return frozenset(item.name for item in found if item.status in STARTED)
+
+
+def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agent:
+    """Wait until a restarted agent sends heartbeats and serves the deployments that it served before.
+
+    Raises:
+        TimedOut: it does not.
+    """
+
+    def look() -> waiting.ConditionState:
+        now = control.store.fleet.agent(agent.name)
+        idle = [
+            item.name
+            for item in control.store.fleet.deployments(agent=agent.name)
+            if item.name in before
+            and item.status not in STARTED
+            and item.requested_status is Desired.RUNNING
+        ]
+        if now.pid != agent.pid:
+            sentence = f"agent {agent.name} ended and was started again"
+        elif now.status not in _HEALTHY or now.heartbeat_at <= agent.heartbeat_at:
+            sentence = f"agent {agent.name} sends no heartbeats"
+        else:
+            sentence = f"agent {agent.name} does not serve {first_of(idle)}" if idle else ""
+        return waiting.ConditionState(not sentence, sentence, remedy="flowctl logs agentd")
+
+    waiting.until(look, control.clock, timeout=host_install.START_TIMEOUT, longest=0.5)
+    return control.store.fleet.agent(agent.name)

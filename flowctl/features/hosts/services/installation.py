@@ -1,0 +1,241 @@
+"""`flowctl host install` on several hosts, in an order that cannot cut the cluster off.
+
+1. All hosts are surveyed; the user sees the plan.
+2. They get Python and the release, and try the URLs. Nothing that runs is affected.
+3. New hosts start, and options change, on all hosts at once.
+4. Hosts whose workers must be replaced follow one after the other, those with a scheduler last. None
+   does if one of them cannot use the new URLs, and the first failure leaves the remaining ones as they are.
+
+Every step can be repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from msgspec import structs
+
+from flowctl.errors import FlowError, Refused
+from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules.host_install import HostConfig, RequestedOptions
+from flowctl.features.hosts.services import (
+    addresses,
+    host_access,
+    host_change,
+    host_install,
+    host_keys,
+    host_python,
+    host_records,
+    host_survey,
+)
+from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_change import HostChange
+from flowctl.features.hosts.services.host_install import HostOutcome, Report, WheelSet
+from flowctl.features.hosts.services.host_survey import SurveyedHost
+from flowctl.model.cluster.hosts import SCHEDULER
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+
+_NO_KEY = (
+    "warning: the newest key for secrets is not copied, because this machine lacks it: "
+    "see docs/guides/secrets.md"
+)
+
+
+class Installation:
+    """The installation of this version on some hosts; a failure on one does not stop the others."""
+
+    def __init__(
+        self,
+        hosts: Sequence[HostAddress],
+        requested: RequestedOptions,
+        report: Callable[[str, str], None],
+        *,
+        api: Collection[str] = (),
+    ) -> None:
+        """`api` contains the names of the hosts that get the HTTP API."""
+        self._hosts = hosts
+        self._requested = requested
+        self._report = report
+        self._api = api
+        self._wheels = WheelSet()
+        self._new_schedulers: Collection[str] = ()
+        self._changes: dict[str, HostChange] = {}
+        self._outcomes: dict[str, HostOutcome] = {}
+        """Of the hosts that are finished or have failed."""
+        self._obstacle = ""
+        """The host because of which no workers are replaced any more."""
+        self.surveyed: dict[str, SurveyedHost] = {}
+        """The hosts that can be installed, by name."""
+
+    @property
+    def outcomes(self) -> list[HostOutcome]:
+        """The outcomes so far, in the order of the hosts."""
+        return [self._outcomes[host.name] for host in self._hosts if host.name in self._outcomes]
+
+    def survey(self, *, needs_root: bool = False) -> None:
+        """Look at all hosts; with `needs_root`, a new one whose sudo fails is refused."""
+        found: dict[str, SurveyedHost] = {}
+
+        def look(host: HostAddress, report: Report) -> None:
+            surveyed = host_survey.survey(host, report)
+            if host.name in self._api:
+                host_survey.check_services(surveyed, "--api")
+            if needs_root and surveyed.denial:
+                host_survey.check_services(surveyed, "--servers")
+            found[host.name] = surveyed
+
+        self._on_each(self._hosts, look)
+        for host in self._hosts:
+            if host.name in found:
+                self._admit(found[host.name])
+
+    def _admit(self, surveyed: SurveyedHost) -> None:
+        """Accept a host, unless another one has its name: they would be taken for one agent."""
+        for name, other in self.surveyed.items():
+            if other.hostname == surveyed.hostname:
+                error = Refused(
+                    f'it has the same host name as {name}: "{surveyed.hostname}"',
+                    remedy="give it a unique one: hostnamectl set-hostname NAME",
+                )
+                self._fail(surveyed.host, error)
+                return
+        self.surveyed[surveyed.host.name] = surveyed
+
+    def add_schedulers(self, others: Collection[str]) -> None:
+        """Give new hosts the schedulers that the cluster lacks; `others` are agents that have one."""
+        hosts = self.surveyed.values()
+        elsewhere = set(others) - {one.hostname for one in hosts}
+        present = len(elsewhere) + sum(1 for one in hosts if one.order and one.order.scheduler)
+        self._new_schedulers = plans.choose_schedulers(self.scheduler_candidates(), present)
+
+    def scheduler_candidates(self) -> list[str]:
+        """Return the names of the new hosts, unless the user has decided on their schedulers."""
+        if self._requested.scheduler is not None:
+            return []
+        return [host.name for host in self._pending() if self.surveyed[host.name].order is None]
+
+    def plan(self, state: str, broker: str) -> Iterator[tuple[str, str]]:
+        """Yield each change with the name of its host; the URLs are empty if they are not known yet."""
+        for name, surveyed in self.surveyed.items():
+            order = self._order(surveyed, state, broker)
+            for line in host_survey.describe(surveyed, order, self._wheels.own.name):
+                yield name, line
+            if name in self._api:
+                yield name, "run the HTTP API on 127.0.0.1:8080"
+
+    def warnings(self) -> Iterator[tuple[str, str]]:
+        """Yield each warning with the name of its host."""
+        for name, surveyed in self.surveyed.items():
+            for line in host_survey.warnings(surveyed):
+                yield name, line
+
+    def install_python(self) -> None:
+        """Install Python on the hosts that have none."""
+
+        def install(host: HostAddress, report: Report) -> None:
+            with host_access.connect(host, report) as shell:
+                host_python.install(shell)
+
+        lacking = [host for host in self._pending() if self.surveyed[host.name].found is None]
+        self._on_each(lacking, install)
+
+    def build(self) -> None:
+        """Build the release on the hosts; this needs no servers."""
+
+        def build(host: HostAddress, report: Report) -> None:
+            with host_access.connect(host, report) as shell:
+                host_install.prepare(shell, host_install.examine(shell, host), host, self._wheels)
+
+        self._on_each(self._pending(), build)
+
+    def run(self, control: Control, ended: Callable[[str], None]) -> None:
+        """Let the hosts serve this cluster; `ended` is called with the name of each finished host."""
+        self._find_keys(control)
+        self._on_each(self._pending(), partial(self._try_out, control))
+        for name in self._outcomes:
+            ended(name)
+        changes = [self._changes[host.name] for host in self._pending()]
+        harmless = [change.host for change in changes if not change.needs_new_workers]
+        self._on_each(harmless, partial(self._carry_out, control), ended)
+        others = [change for change in changes if change.needs_new_workers]
+        for change in sorted(others, key=lambda change: change.order.scheduler):
+            self._carry_out_alone(control, change)
+            ended(change.host.name)
+        self._outcomes = {
+            one.host: one for one in host_records.with_schedulers(control, self.outcomes)
+        }
+
+    def _find_keys(self, control: Control) -> None:
+        keys, has_newest = host_keys.gather(control, self._report)
+        self._wheels = replace(self._wheels, secret_keys=keys)
+        for host in () if has_newest else self._pending():
+            self._report(host.name, _NO_KEY)
+
+    def _try_out(self, control: Control, host: HostAddress, report: Report) -> None:
+        surveyed = self.surveyed[host.name]
+        order = self._order(surveyed, control.settings.state, control.settings.broker)
+        with host_access.connect(host, report) as shell:
+            found = host_install.examine(shell, host)
+            host_install.check_name(found, fleet.agents(control))
+            try:
+                with addresses.installing(control, self._record(host, order), is_last=False):
+                    release = host_install.prepare(shell, found, host, self._wheels)
+                    change = host_change.try_out(shell, host, found, release, order)
+            except FlowError:
+                if surveyed.order and host_survey.has_other_urls(found, order):
+                    self._obstacle = host.name
+                raise
+        self._changes[host.name] = replace(change, adds_api=host.name in self._api)
+
+    def _carry_out(self, control: Control, host: HostAddress, report: Report) -> None:
+        change = self._changes[host.name]
+        with addresses.installing(control, self._record(host, change.order)):
+            self._outcomes[host.name] = host_change.carry_out(control, change, report)
+
+    def _record(self, host: HostAddress, order: HostConfig) -> HostAddress:
+        """Return a host as the list of the cluster contains it."""
+        roles = (SCHEDULER,) if order.scheduler else ()
+        return structs.replace(host, agent=self.surveyed[host.name].hostname, roles=roles)
+
+    def _carry_out_alone(self, control: Control, change: HostChange) -> None:
+        name = change.host.name
+        if self._obstacle:
+            message = f"not changed, because {self._obstacle} failed"
+            release = change.found.release
+            self._outcomes[name] = HostOutcome(name, "skipped", release=release, message=message)
+            return
+        self._on_each([change.host], partial(self._carry_out, control))
+        if self._outcomes[name].error:
+            self._obstacle = name
+
+    def _order(self, surveyed: SurveyedHost, state: str, broker: str) -> HostConfig:
+        requested = self._requested
+        if surveyed.host.name in self._new_schedulers:
+            requested = structs.replace(requested, scheduler=True)
+        known = surveyed.found.order if surveyed.found else None
+        return plans.merge_config(known, requested, state=state, broker=broker)
+
+    def _pending(self) -> list[HostAddress]:
+        return [one.host for name, one in self.surveyed.items() if name not in self._outcomes]
+
+    def _on_each(
+        self,
+        hosts: Sequence[HostAddress],
+        act: Callable[[HostAddress, Report], None],
+        ended: Callable[[str], None] = lambda _name: None,
+    ) -> None:
+        """Run a step on hosts at once, and record those on which it fails."""
+
+        def one(host: HostAddress) -> HostOutcome:
+            act(host, partial(self._report, host.name))
+            return HostOutcome(host.name, "done")
+
+        for outcome in host_install.on_each(hosts, one, self._report, ended):
+            if outcome.error:
+                self._outcomes[outcome.host] = outcome
+
+    def _fail(self, host: HostAddress, error: FlowError) -> None:
+        self._outcomes[host.name] = host_install.failure(host, error, self._report)

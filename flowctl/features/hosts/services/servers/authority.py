@@ -1,0 +1,112 @@
+"""The private authority of a cluster, and the certificates that it issues to the servers."""
+
+from __future__ import annotations
+
+import secrets
+from base64 import b64decode
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+from ipaddress import ip_address
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from msgspec import Struct
+
+from flowctl.features.hosts.rules.servers.changes import LIFETIME
+from flowctl.features.hosts.rules.servers.facts import Certificate
+
+_AUTHORITY_LIFETIME = timedelta(days=50 * 365)
+"""Every client has its certificate, so it is never replaced."""
+_CLOCK_TOLERANCE = timedelta(days=1)
+
+
+class Authority(Struct, frozen=True, kw_only=True):
+    """A certificate and its key, as PEM."""
+
+    certificate: str
+    key: str
+
+
+def create(now: datetime) -> Authority:
+    """Return a new authority."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = _name(f"flowctl authority {secrets.token_hex(4)}")
+    builder = _builder(name, key, now, _AUTHORITY_LIFETIME).issuer_name(name)
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+    builder = builder.add_extension(_key_usage(is_authority=True), critical=True)
+    return Authority(certificate=_signed(builder, key), key=_key_text(key))
+
+
+def issue(authority: Authority, names: Iterable[str], now: datetime) -> str:
+    """Return a certificate for host names and addresses, followed by its new key, as PEM."""
+    issuer = x509.load_pem_x509_certificate(authority.certificate.encode())
+    issuer_key = serialization.load_pem_private_key(authority.key.encode(), password=None)
+    assert isinstance(issuer_key, ec.EllipticCurvePrivateKey)
+    key = ec.generate_private_key(ec.SECP256R1())
+    builder = _builder(_name("flowctl servers"), key, now, LIFETIME).issuer_name(issuer.subject)
+    builder = builder.add_extension(
+        x509.BasicConstraints(ca=False, path_length=None), critical=True
+    )
+    builder = builder.add_extension(_key_usage(is_authority=False), critical=True)
+    for extension in (
+        x509.SubjectAlternativeName(map(_alternative_name, sorted(names))),
+        x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),
+        x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()),
+    ):
+        builder = builder.add_extension(extension, critical=False)
+    return _signed(builder, issuer_key) + _key_text(key)
+
+
+def read(encoded: str) -> Certificate | None:
+    """Return the names and the end of a certificate (DER in base64), or None if it is damaged."""
+    try:
+        certificate = x509.load_der_x509_certificate(b64decode(encoded))
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (ValueError, x509.ExtensionNotFound, x509.InvalidVersion, x509.DuplicateExtension):
+        return None
+    return Certificate(
+        names=frozenset(str(name.value) for name in names),
+        expires_at=certificate.not_valid_after_utc,
+    )
+
+
+def _builder(
+    subject: x509.Name, key: ec.EllipticCurvePrivateKey, now: datetime, lifetime: timedelta
+) -> x509.CertificateBuilder:
+    builder = x509.CertificateBuilder(
+        subject_name=subject, public_key=key.public_key(), serial_number=x509.random_serial_number()
+    )
+    builder = builder.not_valid_before(now - _CLOCK_TOLERANCE).not_valid_after(now + lifetime)
+    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    return builder.add_extension(identifier, critical=False)
+
+
+def _name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)])
+
+
+def _alternative_name(name: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ip_address(name))
+    except ValueError:
+        return x509.DNSName(name)
+
+
+def _key_usage(*, is_authority: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=not is_authority, key_cert_sign=is_authority, crl_sign=is_authority,
+        content_commitment=False, key_encipherment=False, data_encipherment=False,
+        key_agreement=False, encipher_only=False, decipher_only=False,
+    )  # fmt: skip
+
+
+def _signed(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey) -> str:
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+
+
+def _key_text(key: ec.EllipticCurvePrivateKey) -> str:
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    ).decode()

@@ -1,0 +1,90 @@
+"""The context on this machine for servers that `flowctl host install` has installed."""
+
+from __future__ import annotations
+
+import re
+from itertools import count
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from flowctl.config import passwords
+from flowctl.config.contexts import Context
+from flowctl.config.settings import Settings
+from flowctl.errors import FlowError, Misconfigured
+from flowctl.features.hosts.rules.servers.configuration import NAME, Servers
+from flowctl.features.hosts.services import host_logins
+from flowctl.services.access import contexts
+from flowctl.system.files import write_atomically
+
+
+def find(settings: Settings, host: str) -> Context | None:
+    """Return the context of the owner of the servers on a host; of several, the current one."""
+    found = [
+        context
+        for context in contexts.list_contexts(settings)
+        if urlsplit(context.state).hostname == host.lower()
+        and passwords.user_of(context.state) == NAME
+        and not context.readonly
+    ]
+    return min(found, key=lambda context: context.name != settings.context, default=None)
+
+
+def free_name(settings: Settings, host: str) -> str:
+    """Return a name for a new context: that of the host, with a number if it is taken."""
+    base = re.sub(r"[^A-Za-z0-9._-]+", "-", host).strip("._-")[:56] or "cluster"
+    taken = contexts.names(settings)
+    if base not in taken:
+        return base
+    return next(name for number in count(2) if (name := f"{base}-{number}") not in taken)
+
+
+def urls_of(settings: Settings, context: Context | None) -> tuple[str, str]:
+    """Return the URLs of a context with their present passwords; empty ones for None."""
+    if context is None:
+        return "", ""
+    file = settings.paths.passwords
+    return passwords.renew_url(file, context.state), passwords.renew_url(file, context.broker)
+
+
+def store(settings: Settings, host: str, servers: Servers) -> str:
+    """Write and select the context of the servers on a host, and return its name.
+
+    An existing one that works stays as it is: it may have newer passwords.
+
+    Raises:
+        Unavailable: this machine cannot log in to the servers.
+        Misconfigured: a file cannot be written.
+    """
+    context = find(settings, host)
+    if context is None or not _works(settings, context):
+        before = context or Context(free_name(settings, host))
+        state, broker = servers.urls(_store_authority(settings, before.name, servers.authority))
+        context = replace(before, state=state, broker=broker)
+        _log_in(settings, context)
+        contexts.add(settings, context, replace=True)
+    contexts.use(settings, context.name)
+    return context.name
+
+
+def _log_in(settings: Settings, context: Context) -> None:
+    for url in urls_of(settings, context):
+        host_logins.log_in(url)
+
+
+def _works(settings: Settings, context: Context) -> bool:
+    try:
+        _log_in(settings, context)
+    except FlowError:
+        return False
+    return True
+
+
+def _store_authority(settings: Settings, name: str, certificate: str) -> str:
+    file = settings.paths.config.parent / f"{name}-authority.pem"
+    settings.paths.make()
+    try:
+        write_atomically(file, certificate.encode())
+    except OSError as error:
+        raise Misconfigured(f"cannot write {file}: {error.strerror}") from error
+    return str(file)

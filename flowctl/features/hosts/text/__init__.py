@@ -1,0 +1,1 @@
+"""The tables and texts of hosts. Pure."""

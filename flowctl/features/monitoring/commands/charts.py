@@ -1,0 +1,92 @@
+"""Prints the charts of an object or a page, as the cockpit draws them, or their values."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from collections.abc import Iterator, Sequence
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows
+from flowctl.cli.frame.streams import is_utf8
+from flowctl.cli.frame.watch import in_place, is_screen
+from flowctl.errors import InvalidInput
+from flowctl.features.monitoring.services import chart_pages, metrics
+from flowctl.features.monitoring.text import stats
+from flowctl.model.cluster.charts import CHARTS
+from flowctl.recipe.syntax.times import moment
+from flowctl.render.basics.kinds import kind_of
+from flowctl.render.basics.table import Document, builtin
+from flowctl.services.control import Control
+from flowctl.services.networks import pages
+from flowctl.text.formatting import harmless
+
+_FRAMES = str.maketrans("╭╮╰╯─│…µ", "++++-|~u")
+
+
+def show_charts(control: Control, address: str, since: str, flags: Flags, *, follow: bool) -> None:
+    """Show the charts of `KIND/NAME` or `page/NETWORK/NAME`.
+
+    Raises:
+        NotFound: there is no such object.
+        InvalidInput: its kind has no charts.
+    """
+    now = control.clock.now()
+    start = moment(since, now)
+    minutes = (now - start).total_seconds() / 60 if start else metrics.RECENT
+    if minutes <= 0:
+        raise InvalidInput(f'--since "{since}" is not in the past', remedy="such as --since 1h")
+
+    def text() -> str:
+        width, is_plain = shutil.get_terminal_size().columns, not is_utf8(sys.stdout)
+        lines = stats.printed(_read(control, address, minutes), width, minutes, ascii_only=is_plain)
+        found = "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
+        return found.translate(_FRAMES) if is_plain else found
+
+    if follow and not is_screen(flags):
+        raise InvalidInput("charts can be watched only on a terminal", remedy="omit --watch")
+    if follow:
+        in_place(control, text)
+    elif flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        emit(text())
+    elif flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
+        show = show_lines if flags.output is OutputFormat.JSONL else show_rows
+        show([*_points(_read(control, address, minutes))], flags)
+    else:
+        found = _read(control, address, minutes)
+        items = [{"title": one.text, **builtin(one.chart)} for one in found if one.chart]
+        show_object("charts", {"items": items}, flags, [one.text for one in found])
+
+
+def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
+    word, _, name = address.partition("/")
+    if word == "page":
+        network, _, page = name.rpartition("/")
+        if not (network := network or control.settings.network):
+            raise InvalidInput(
+                f'page "{page}" needs its network', remedy=f"write page/NETWORK/{page}"
+            )
+        pins = pages.charts_on(pages.of(control, network), page)
+    elif (kind := kind_of(word)) == "network":
+        network = chart_pages.address_of(control, kind, name)
+        pins = chart_pages.of_network(control, network)
+    elif kind in CHARTS:
+        name = chart_pages.address_of(control, kind, name)
+        return [*map(stats.titled, chart_pages.of_object(control, kind, name, minutes))]
+    else:
+        known = ", ".join(sorted({*CHARTS, "page"} - {"cluster"}))
+        raise InvalidInput(f'the kind "{word}" has no charts', remedy=f"use one of {known}")
+    found = chart_pages.read(control, network, pins, minutes)
+    return [stats.pinned(pin, network, chart) for pin, chart in found.items()]
+
+
+def _points(charts: Sequence[stats.Titled]) -> Iterator[Document]:
+    """Yield each known value with the end of its step."""
+    for one in charts:
+        if chart := one.chart:
+            for series in chart.series:
+                step = (chart.end - chart.begin) / len(series.values)
+                for number, value in enumerate(series.values, 1):
+                    if value is not None:
+                        at = builtin(chart.begin + step * number)
+                        yield {"at": at, "chart": one.text, "series": series.name, "value": value}

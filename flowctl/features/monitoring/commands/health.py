@@ -1,0 +1,140 @@
+"""`status`, `why` and `doctor`: health, causes of problems and remedies."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated
+
+import typer
+
+from flowctl import exit_codes
+from flowctl.cli.frame.completion import complete_processor
+from flowctl.cli.frame.flags import OutputFormat
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.management import Management, management_address
+from flowctl.cli.frame.output import emit, emit_styled, grid, show_object, show_table
+from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
+from flowctl.features.monitoring.services import doctor, status
+from flowctl.features.monitoring.services.status import Status
+from flowctl.features.monitoring.services.why import why as find_why
+from flowctl.render.basics.table import to_document
+from flowctl.render.cluster import fleet as fleet_views
+from flowctl.render.cluster.health import findings, reasons
+from flowctl.render.networks import flow_tables as flow_views
+from flowctl.services.control import open_control
+from flowctl.services.object_names import refuse_unknown
+from flowctl.text.formatting import harmless, plural
+
+status_app = command_app()
+why_app = command_app()
+doctor_app = command_app()
+_MOST_WAITS = 3
+
+
+@status_app.command(name="status", epilog="flowctl status")
+def show_status(ctx: typer.Context) -> None:
+    """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""
+    session = session_of(ctx)
+    with session.control() as control:
+        refuse_unknown(control)
+        found = status.read(control)
+        if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+            emit_styled(_page(session, found, control.clock.now()))
+        else:
+            document = {"healthy": not found.problems, **to_document(found)}
+            names = [f"agent/{agent.name}" for agent in found.agents]
+            names += [f"processor/{item.network}/{item.name}" for item in found.processors]
+            show_object("status", document, session.flags, names)
+    if found.problems:
+        raise typer.Exit(exit_codes.UNHEALTHY)
+
+
+def _page(session: Session, found: Status, now: datetime) -> str:
+    leader = f"{found.leader.holder} is leader" if found.leader else "no leader"
+    delayed = f" ({found.delayed:,} delayed)" if found.delayed else ""
+    lines = [
+        f"scheduler  {leader}",
+        f"agents     {_agents(found)}",
+        f"workers    {found.workers:,}",
+        f"queues     {_count(found.ready)} waiting{delayed}, {_dead(found.dead)}",
+        f"calls      {found.failed:,} failed on record",
+    ]
+    waits = sorted(found.waits, key=lambda wait: -wait.count)
+    texts = [harmless(wait.sentence(now)) for wait in waits[:_MOST_WAITS]]
+    if more := waits[_MOST_WAITS:]:
+        texts.append(f"{sum(wait.count for wait in more):,} more: flowctl ls waits")
+    lines += [f"{'' if number else 'waits':<11}{text}" for number, text in enumerate(texts)]
+    parts = ["\n".join(lines) + "\n"]
+    parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
+    parts.append(grid(flow_views.processors(found.processors, now), session.flags))
+    parts.append("".join(f"- {harmless(note)}\n" for note in found.notes))
+    parts.append(
+        "".join(f"! {harmless(problem)}\n" for problem in found.problems) or _verdict(found)
+    )
+    return "\n".join(part for part in parts if part)
+
+
+def _verdict(found: Status) -> str:
+    """Return the last line for a cluster that is in its desired state."""
+    if found.dead or found.has_stuck_joins:
+        return "! the cluster works, but calls have failed\n"
+    if found.needs_attention:
+        return "! the cluster works, but see the notes above\n"
+    return "no problems\n"
+
+
+def _agents(found: Status) -> str:
+    running = sum(agent.status == "running" for agent in found.agents)
+    slots = sum(agent.slots for agent in found.agents if agent.status == "running")
+    used = sum(item.spec.executors_for(item.deployed_concurrency) for item in found.processors)
+    return f"{running} of {len(found.agents)} running, {used} of {plural(slots, 'slot')} in use"
+
+
+def _dead(number: int | None) -> str:
+    return "? dead letters" if number is None else plural(number, "dead letter")
+
+
+def _count(number: int | None) -> str:
+    return "?" if number is None else f"{number:,}"
+
+
+@why_app.command(name="why", epilog="flowctl why price")
+def why(
+    ctx: typer.Context,
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="PROCESSOR", help="Name of the processor.", autocompletion=complete_processor
+        ),
+    ],
+) -> None:
+    """Explain the state of a processor, the most likely cause first."""
+    session = session_of(ctx)
+    with session.control() as control:
+        found, causes = find_why(control, name.removeprefix("processor/").removeprefix("proc/"))
+        if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+            emit(f"{found.name} is {found.status}\n")
+            for cause in causes:
+                remedy = f"\n    try: {cause.remedy}" if cause.remedy else ""
+                emit(f"  - {_indent(harmless(cause.text + cause.details))}{remedy}\n")
+        else:
+            show_table(reasons(causes, control.clock.now()), session.flags)
+
+
+def _indent(text: str) -> str:
+    return text.replace("\n", "\n    ")
+
+
+@doctor_app.command(name="doctor", epilog="flowctl doctor")
+def examine(ctx: typer.Context, management: Management = "") -> None:
+    """Check this installation; exit with code 8 if a check fails."""
+    session = session_of(ctx)
+    if session.settings.state.startswith("sqlite:"):
+        session.settings.paths.make()
+    with open_control(
+        session.settings, name="flowctl doctor", connect_timeout=CONNECT_TIMEOUT
+    ) as control:
+        found = doctor.examine(control, management_address(management))
+        show_table(findings(found, control.clock.now()), session.flags)
+    if any(item.grade == "fail" for item in found):
+        raise typer.Exit(exit_codes.UNHEALTHY)

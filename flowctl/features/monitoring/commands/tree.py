@@ -1,0 +1,71 @@
+"""`tree`: objects and what they contain or what uses them, with current metrics."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.completion import complete_address
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import show_table
+from flowctl.cli.frame.parameters import Watch
+from flowctl.cli.frame.session import session_of
+from flowctl.cli.frame.watch import watch
+from flowctl.errors import NotFound
+from flowctl.features.monitoring.services import trees
+from flowctl.features.monitoring.text.trees import table
+from flowctl.render.basics.kinds import kind_of
+from flowctl.render.basics.table import Table
+from flowctl.services.control import Control
+from flowctl.services.object_names import refuse_unknown
+
+app = command_app()
+
+
+@app.command(name="tree", epilog=("flowctl tree shop\nflowctl tree socket/price.total --users"))
+def tree(
+    ctx: typer.Context,
+    what: Annotated[
+        str,
+        typer.Argument(
+            metavar="[NETWORK|KIND/NAME]",
+            help="Network or other object (default: all networks).",
+            autocompletion=complete_address,
+        ),
+    ] = "",
+    levels: Annotated[
+        int, typer.Option("-L", "--levels", min=0, help="Maximum depth; 0 for all levels.")
+    ] = 0,
+    users: Annotated[
+        bool,
+        typer.Option(
+            "--users", help="Show the objects that use this one instead of those it contains."
+        ),
+    ] = False,
+    follow: Watch = False,
+) -> None:
+    """Show networks as trees of processors, sockets, plugs, workers and agents."""
+    session = session_of(ctx)
+    kind, slash, name = what.partition("/")
+    kind, name = (kind_of(kind), name) if slash else ("network", what)
+
+    def look(control: Control) -> Table:
+        if not name:
+            return table(trees.network_tree(control), levels)
+        read = trees.upstream_tree if users else trees.of
+        try:
+            return table(read(control, kind, name), levels)
+        except NotFound as error:
+            if slash or error.near:
+                raise
+            raise NotFound(
+                kind, name, remedy=f"for another kind of object: flowctl tree KIND/{name}"
+            ) from error
+
+    with session.control() as control:
+        refuse_unknown(control)
+        if follow:
+            watch(control, lambda: look(control), session.flags)
+        else:
+            show_table(look(control), session.flags)

@@ -1,0 +1,360 @@
+"""Alerts: measures what the rules watch, and raises and clears each alert once.
+
+The sentence of an active alert follows the finding about its object, which `flowctl status` shows too.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from math import inf
+
+from msgspec.structs import replace
+
+from flowctl.broker.base import Depth, QueueSpec
+from flowctl.errors import InvalidInput
+from flowctl.features.alerts.rules.alert_rules import MEASUREMENTS, sentence
+from flowctl.features.alerts.rules.alerts import (
+    Key,
+    Subject,
+    judge,
+)
+from flowctl.features.alerts.rules.reminders import Reminders
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
+from flowctl.features.monitoring.jobs.stalls import StallMeter
+from flowctl.features.monitoring.jobs.stats import agent_values
+from flowctl.features.monitoring.services import certificates, checks
+from flowctl.features.monitoring.services.certificates import Certificate
+from flowctl.model.cluster.alerts import METRICS, Alert, Rule
+from flowctl.model.cluster.extensions import SchedulerExtensions
+from flowctl.model.cluster.findings import Finding
+from flowctl.model.cluster.fleet import Agent
+from flowctl.model.networks.flow import Processor, Socket
+from flowctl.model.networks.schedule import Catchup
+from flowctl.model.states import AgentStatus, Desired
+from flowctl.planning import extension_findings, findings, rollout_reports
+from flowctl.planning.health import should_run
+from flowctl.planning.rates import DepthHistory, seconds_until_full
+from flowctl.planning.schedule import next_due
+from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import CachedFlows
+from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
+from flowctl.services.waits import blocked_messages
+
+log = logging.getLogger(__name__)
+
+Readings = dict[Subject, float | None]
+Texts = Mapping[Subject, str]
+Failures = Sequence[tuple[Finding, int]]
+BLOCKED: Subject = ("broker", "", "broker", "blocked")
+CERTIFICATES_EVERY = 3600.0
+"""Seconds between reads of the certificates, which need connections to the servers."""
+_TIMED_HERE = frozenset({"growing", "failing", "blocked"})
+"""Metrics that are durations, which each leader counts from 0."""
+_NOTICED_WITHIN = 15.0
+"""Seconds in which a new leader notices such a condition."""
+_GONE = (AgentStatus.SUSPECT, AgentStatus.LOST)
+_JUST_NOW = timedelta(minutes=2)
+
+
+class AlertMonitor:
+    """The queue trends and pending alerts of one term."""
+
+    def __init__(
+        self, control: Control, snapshots: SnapshotReader, adaptors: Adaptors, term: int
+    ) -> None:
+        self._control = control
+        self._snapshots = snapshots
+        self._adaptors = adaptors
+        self._term = term
+        self._since: Mapping[Key, float] = {}
+        self._histories: dict[str, DepthHistory] = {}
+        self._blocked_since: float | None = None
+        self._certificates: dict[str, Certificate] = {}
+        self._certificates_read_at = -inf
+        self._began = inf
+        self._stalls = StallMeter(control)
+        self._reminders = Reminders()
+
+    def run(self, now: datetime) -> int:
+        """Measure, raise and clear; return the number of changes."""
+        rules = {rule.name: rule for rule in alerts.rules(self._control)}
+        raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
+        moment = self._control.clock.monotonic()
+        seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
+        report = self._control.store.scheduling.extensions()
+        described = {
+            **dict(self._canaries(seen, now)),
+            **extension_readings(report, seen.fleet.agents),
+            **self._stalls.read(seen, raised.values(), now),
+        }
+        readings = self._readings(seen, failures, now, moment)
+        readings |= {subject: value for subject, (value, _) in described.items()}
+        self._began = min(self._began, moment)
+        readings |= _continued(rules, raised.values(), readings, moment - self._began)
+        verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
+        self._since = verdict.since
+        texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
+        texts = {**texts, **{subject: text for subject, (_, text) in described.items()}}
+        new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
+        over = [raised.pop(key) for key in verdict.cleared]
+        if new or over:
+            self._control.store.alerts.change(new, over, term=self._term)
+            for alert in new:
+                log.warning("alert %s: %s", alert.rule, alert.sentence)
+        self._update(rules, list(raised.values()), readings, texts, now)
+        return len(new) + len(over)
+
+    def _update(
+        self, rules: Mapping[str, Rule], active: Sequence[Alert], readings: Readings, texts: Texts,
+        now: datetime,
+    ) -> None:  # fmt: skip
+        """Store the present text of active alerts, and the reminders that are due."""
+        present = [_with_present_sentence(rules[alert.rule], alert, texts) for alert in active]
+        present, due = self._reminders.check(rules, present, readings, now)
+        changed = [new for old, new in zip(active, present, strict=True) if new != old]
+        if changed or due:
+            self._control.store.alerts.reword(changed, due, term=self._term)
+
+    def _readings(
+        self, seen: Snapshot, failures: Failures, now: datetime, moment: float
+    ) -> Readings:
+        failed = {(finding.network, finding.processor): count for finding, count in failures}
+        adaptors = self._adaptors.statuses()
+        return {
+            **self._queues(seen.model, seen.depths),
+            **processor_readings(seen.fleet.processors, failed),
+            **agent_readings(seen.fleet.agents, now),
+            **self._schedules(seen.model, seen.fleet.processors, now),
+            BLOCKED: self._seconds_blocked(bool(seen.blocked), moment),
+            **{("adaptor", "", place, "failing"): time for place, time, _ in adaptors},
+            **self._expiries(now, moment),
+        }
+
+    def _texts(self, seen: Snapshot, failures: Failures, now: datetime) -> Texts:
+        """Return the text of the finding, or the cause, that belongs to each reading."""
+        found: dict[Subject, Finding | None] = {BLOCKED: seen.blocked, **queue_findings(seen)}
+        for processor in seen.fleet.processors:
+            state = findings.undesired_state(processor)
+            found["processor", processor.network, processor.name, "running"] = state
+        for failure, _ in failures:
+            found["processor", failure.network, failure.processor, "failures"] = failure
+        for agent in seen.fleet.agents:
+            silence = findings.silent_agent(agent, now, has_scheduler=True)
+            found["agent", "", agent.name, "silent"] = silence
+        for name, certificate in self._certificates.items():
+            expiry = findings.certificate(name, certificate.expires_at, now)
+            found["certificate", "", name, "expires"] = expiry
+        return {
+            **{subject: finding.text for subject, finding in found.items() if finding},
+            **{
+                ("adaptor", "", place, "failing"): why
+                for place, _, why in self._adaptors.statuses()
+            },
+        }
+
+    def _canaries(
+        self, seen: Snapshot, now: datetime
+    ) -> Iterator[tuple[Subject, tuple[float, str]]]:
+        """Yield the age and the text of each verdict that people should know."""
+        rollouts = self._control.store.rollouts
+        active = rollouts.active() if any(item.rollout for item in seen.fleet.processors) else []
+        for rollout, seconds in rollout_reports.needing_attention(active + rollouts.latest(), now):
+            text = rollout_reports.findings(rollout)[0].sentence
+            yield ("rollout", rollout.network, rollout.name, rollout.state), (seconds, text)
+
+    def _seconds_blocked(self, is_blocked: bool, moment: float) -> float:
+        """Return for how many seconds the broker has refused messages; 0 if it accepts them."""
+        if not is_blocked:
+            self._blocked_since = None
+            return 0.0
+        self._blocked_since = moment if self._blocked_since is None else self._blocked_since
+        return max(1.0, moment - self._blocked_since)
+
+    def _expiries(self, now: datetime, moment: float) -> Readings:
+        """Return the seconds until each certificate expires."""
+        if moment - self._certificates_read_at >= CERTIFICATES_EVERY:
+            self._certificates_read_at = moment
+            # Those of a server that does not respond now stay known.
+            read = certificates.in_use(self._control.settings)
+            self._certificates |= {found.name: found for found in read}
+        return {
+            ("certificate", "", found.name, "expires"): max(
+                0.0, (found.expires_at - now).total_seconds()
+            )
+            for found in self._certificates.values()
+        }
+
+    def _queues(self, model: CachedFlows, depths: Mapping[str, Depth]) -> Readings:
+        now = self._control.clock.monotonic()
+        histories = {
+            name: self._histories.get(name, DepthHistory()).add(depth.waiting, now)
+            for name, depth in depths.items()
+        }
+        self._histories = histories
+        return dict(
+            pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)
+        )
+
+    def _schedules(
+        self, model: CachedFlows, processors: Iterable[Processor], now: datetime
+    ) -> Readings:
+        firing = {
+            (processor.network, processor.name) for processor in processors if should_run(processor)
+        }
+        due = [
+            socket
+            for socket in model.sockets
+            if socket.spec.schedule
+            and not (socket.spec.schedule.paused or socket.paused)
+            and (socket.network, socket.processor) in firing
+        ]
+        fires = self._control.store.scheduling.last_fires() if due else {}
+        return {
+            ("schedule", socket.network, socket.name, "late"): seconds_overdue(
+                socket, fires.get(socket.queue), now
+            )
+            for socket in due
+        }
+
+
+def _continued(
+    rules: Mapping[str, Rule], active: Iterable[Alert], readings: Readings, term_age: float
+) -> Iterator[tuple[Subject, float]]:
+    """Yield the least durations of conditions that have lasted since an earlier leader raised their alerts."""
+    for alert in sorted(active, key=lambda alert: alert.value):
+        if (rule := rules.get(alert.rule)) and rule.metric in _TIMED_HERE:
+            subject = alert.kind, alert.network, alert.object, rule.metric
+            seconds = readings.get(subject) or 0.0
+            if max(1.0, term_age - _NOTICED_WITHIN) <= seconds < alert.value:
+                yield subject, alert.value
+
+
+def queue_readings(
+    spec: QueueSpec, depths: Mapping[str, Depth], histories: Mapping[str, DepthHistory], now: float
+) -> Iterator[tuple[Subject, float | None]]:
+    """Yield the measurements of a queue; unknown while the broker is unavailable."""
+    name = spec.name
+    network = name.partition(".")[0]
+    depth = depths.get(name)
+    ready = float(depth.waiting) if depth else None
+    if name.endswith(".dead"):
+        yield ("queue", network, name, "dead"), ready
+        return
+    yield ("queue", network, name, "ready"), ready
+    growing = full = None
+    if depth and (history := histories.get(name)):
+        growing = 0.0 if history.growing_since is None else now - history.growing_since
+        # Held calls have left the queue at the broker, so only they may be growing.
+        growth = history.growth if depth.ready else 0.0
+        seconds = seconds_until_full(depth.ready, growth, spec.max_length)
+        full = inf if seconds is None else seconds
+    yield ("queue", network, name, "growing"), growing
+    if spec.max_length:
+        yield ("queue", network, name, "full_in"), full
+
+
+def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
+    """Return the dead letters of queues, and why others are not consumed."""
+    processors = {(item.network, item.name): item for item in seen.fleet.processors}
+    found: dict[Subject, Finding | None] = {}
+    for queue, owner in seen.model.owners.items():
+        depth, network = seen.depths.get(queue), queue.partition(".")[0]
+        if not (depth and depth.waiting and owner in processors):
+            continue
+        if queue in seen.model.consumers:
+            cause = blocked_messages.obstacle(processors[owner], seen.model.paused.get(queue, ""))
+            found |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
+        else:
+            letters = findings.dead_letters(queue, owner[1], depth.total)
+            found["queue", network, queue, "dead"] = letters
+    return found
+
+
+def processor_readings(
+    processors: Iterable[Processor], failed: Mapping[tuple[str, str], int]
+) -> Readings:
+    """Return the missing concurrency and the failures of processors."""
+    found: Readings = {}
+    for processor in processors:
+        if should_run(processor) and processor.spec.concurrency:
+            found["processor", processor.network, processor.name, "running"] = float(
+                processor.running_concurrency
+            )
+        failures = float(failed.get((processor.network, processor.name), 0))
+        found["processor", processor.network, processor.name, "failures"] = failures
+    return found
+
+
+def agent_readings(agents: Iterable[Agent], now: datetime) -> Readings:
+    """Return the usage of hosts, and the seconds of silence of suspect ones."""
+    found: Readings = {}
+    for agent in agents:
+        if agent.requested_status is Desired.STOPPED or agent.status is AgentStatus.STOPPED:
+            continue
+        silent = agent.status in _GONE
+        values = agent_values(agent)
+        for metric in ("cpu", "memory", "disk"):
+            found["agent", "", agent.name, metric] = None if silent else values[metric]
+        seconds = max(1.0, (now - agent.heartbeat_at).total_seconds()) if silent else 0.0
+        found["agent", "", agent.name, "silent"] = seconds
+    return found
+
+
+def extension_readings(
+    report: SchedulerExtensions, agents: Iterable[Agent]
+) -> dict[Subject, tuple[float, str]]:
+    """Return 1 and the text for faulty extensions and unhealthy hosts, and 0 for the others."""
+    found: dict[Subject, Finding | None] = {
+        ("extension", "", f"{kind}.{name}", "faulty"): None
+        for kind, names in (report.installed or {}).items()
+        for name in names
+    }
+    for fault in report.faults:
+        finding = extension_findings.scheduler_fault(fault, fault.processors)
+        found["extension", "", f"{fault.kind}.{fault.name}", "faulty"] = finding
+    for agent in agents:
+        for item in agent.resources.extensions if agent.status is AgentStatus.RUNNING else ():
+            subject = "extension", "", f"{agent.name}.{item.kind}.{item.name}", "faulty"
+            found[subject] = extension_findings.host_fault(agent.name, item) if item.fault else None
+            found["agent", "", agent.name, "unhealthy"] = extension_findings.unhealthy(agent)
+    return {subject: (1.0, item.text) if item else (0.0, "") for subject, item in found.items()}
+
+
+def seconds_overdue(socket: Socket, last: datetime | None, now: datetime) -> float | None:
+    """Return for how many seconds a schedule is overdue; None if unknown."""
+    schedule = socket.spec.schedule
+    if schedule is None:
+        return None
+    anchor = max(last, socket.timed_at) if last else socket.timed_at
+    if schedule.catchup is Catchup.SKIP:
+        # Times that were due while there was no leader are omitted on purpose.
+        anchor = max(anchor, now - _JUST_NOW)
+    try:
+        due = next_due(schedule, anchor)
+    except InvalidInput:
+        return None
+    return max(0.0, (now - due).total_seconds()) if due else 0.0
+
+
+def _key(alert: Alert) -> Key:
+    return alert.rule, alert.kind, alert.network, alert.object
+
+
+def _alert(rule: Rule, key: Key, value: float, now: datetime, texts: Texts) -> Alert:
+    _, kind, network, name = key
+    text = texts.get((kind, network, name, rule.metric), "")
+    return Alert(
+        rule=rule.name, kind=kind, network=network, object=name, severity=rule.severity, at=now,
+        value=min(value, 1e12), sentence=sentence(rule, network, name, value, text),
+    )  # fmt: skip
+
+
+def _with_present_sentence(rule: Rule, alert: Alert, texts: Texts) -> Alert:
+    text = texts.get((alert.kind, alert.network, alert.object, rule.metric), "")
+    # An alert that outlasts its finding is about to be cleared, and keeps the last words.
+    if not (text or rule.metric in MEASUREMENTS):
+        return alert
+    return replace(alert, sentence=sentence(rule, alert.network, alert.object, alert.value, text))

@@ -1,0 +1,312 @@
+"""Adaptors deliver all events to external programs, at least once and in order.
+
+Each has a cursor in the state database and a separate thread, so a failing or hanging adaptor
+affects neither the scheduler nor other adaptors. If an adaptor is too slow, old events are dropped
+and counted. Adaptors for alerts follow only the changes of alerts, and drop none.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Sequence
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+from flowctl.config.adaptor_urls import redact_url, secrets_in
+from flowctl.errors import Conflict, FlowError, Misconfigured, Unavailable
+from flowctl.failpoints import reach
+from flowctl.features.monitoring.jobs import event_sinks, otlp
+from flowctl.model.calls.call_events import Mark
+from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.alerts import AlertChange
+from flowctl.model.ids import derived_id, new_id
+from flowctl.services.control import Control
+from flowctl.services.records import stream
+from flowctl.services.records.stream import EventFilter
+from flowctl.system import entry_points
+from flowctl.system.backoff import Backoff
+from flowctl.text.formatting import one_line, printable
+
+if TYPE_CHECKING:
+    from flowctl.features.alerts.services.alert_channels import Channel
+
+log = logging.getLogger(__name__)
+
+GROUP = "flowctl.adaptors"
+"""Entry point group of adaptors: a function that takes a URL and returns one that delivers documents."""
+BUILT_IN = {"file": event_sinks.to_file, "otlp": otlp.export, "webhook": event_sinks.to_webhook}
+BATCH = 100
+"""Events read at once; one event covers all calls of a commit."""
+MOST_CHANGES = 500
+"""Begins and ends of alerts in one message."""
+MAX_BACKLOG = 100_000
+"""Maximum events that wait for an adaptor; older ones are dropped."""
+FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket"})
+"""The names of the adaptors in `alert_channels.py`, which takes time to import."""
+_MAX_RETRY_AFTER = 3600.0
+"""Maximum seconds of a pause that a server requests."""
+_USUAL_DELAY = 5.0
+"""Seconds that a delivery may take without being a sign of trouble."""
+
+Deliver = Callable[[Sequence[dict[str, Any]]], None]
+
+
+class Adaptor:
+    """One adaptor, in one term."""
+
+    _PAUSES = Backoff(2.0, 300.0)
+
+    def __init__(self, control: Control, url: str, term: int) -> None:
+        bare, _, channels = url.partition("#")
+        self._control = control
+        self._term = term
+        self._url, self.place = bare, redact_url(url)
+        self._secrets = [*secrets_in(url)]
+        self._name = derived_id("adaptor", url)
+        self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
+        self._deliver: Deliver | None = None
+        self._thread: threading.Thread | None = None
+        self._failures = 0
+        self._next = -inf
+        self._since = 0.0
+        self.error = ""
+
+    def turn(self) -> None:
+        """Deliver pending events in a separate thread, unless it is still running."""
+        now = self._control.clock.monotonic()
+        if not self._is_busy() and now >= self._next:
+            if not self.error:
+                self._since = now
+            self._thread = threading.Thread(target=self._try, name="adaptor", daemon=True)
+            self._thread.start()
+
+    def _is_busy(self) -> bool:
+        return self._thread is not None and self._thread.is_alive()
+
+    def _try(self) -> None:
+        try:
+            self._work()
+        except Conflict as error:  # another scheduler leads and continues from the cursor
+            log.info("%s: %s", self.place, error)
+        except Exception as error:  # noqa: BLE001 - third-party code
+            self._put_off(error)
+        except SystemExit as error:
+            self._put_off(RuntimeError(f"the adaptor called exit({error.code!r})"))
+        else:
+            self._failures, self.error = 0, ""
+
+    def _put_off(self, error: Exception) -> None:
+        self._failures += 1
+        requested = min(getattr(error, "retry_after", None) or 0.0, _MAX_RETRY_AFTER)
+        pause = max(self._PAUSES.delay(self._failures), requested)
+        self._next = self._control.clock.monotonic() + pause
+        self.error = self._without_secrets(self._reason(error))
+        log.warning("%s: %s; retry in %.0f s", self.place, self.error, pause)
+
+    def _reason(self, error: Exception) -> str:
+        return error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
+
+    def _without_secrets(self, text: str) -> str:
+        from flowctl.services.access.redaction import Redactor
+
+        return one_line(printable(" ".join(Redactor(self._secrets).text(text).split())), 600)
+
+    def status(self) -> tuple[str, float, str]:
+        """Return its URL, for how many seconds it has accepted nothing, and why."""
+        is_behind = self.error or self._is_busy()
+        seconds = self._control.clock.monotonic() - self._since if is_behind else 0.0
+        why = self.error or ("it does not respond" if seconds > _USUAL_DELAY else "")
+        return self.place, seconds, why
+
+    def finish(self, timeout: float) -> None:
+        """Wait for a running delivery, unless the adaptor fails: the next leader would repeat it."""
+        if self._thread is not None and not self.error:
+            self._thread.join(timeout)
+
+    def _work(self) -> None:
+        if self._deliver is None:
+            self._deliver = adaptor_for(self._url)
+        mark = self._begin()
+        while True:
+            found, after = stream.read(self._control, mark, self._filter, limit=BATCH)
+            if after == mark:
+                return
+            if found:
+                self._deliver([document for _, document in found])
+            self._advance(after)
+            mark = after
+
+    def _begin(self) -> Mark:
+        """Return the cursor to continue from: the stored one or now, but not too far behind."""
+        events = self._control.store.events
+        newest, mark = events.mark(), events.cursor(self._name)
+        if mark is None:
+            self._advance(newest)
+            return newest
+        if (behind := newest.id - mark.id) > MAX_BACKLOG:
+            self._record_dropped(behind)
+            self._advance(newest)
+            return newest
+        return mark
+
+    def _advance(self, mark: Mark) -> None:
+        self._control.store.events.advance(self._name, mark, term=self._term)
+        self._since = self._control.clock.monotonic()
+
+    def _record_dropped(self, count: int) -> None:
+        now, place = self._control.clock.now(), self.place
+        note = f"{count} events were dropped: the adaptor was too slow or unavailable for too long"
+        log.warning("%s: %s", place, note)
+        event = Event(id=0, at=now, kind="adaptor", object=place, action="dropped", note=note)
+        self._control.store.events.add([event])
+
+
+class AlertAdaptor(Adaptor):
+    """Sends the begins and ends of alerts to a channel, in groups.
+
+    The end of a group is stored before it is sent. So a message that may have arrived is repeated unchanged
+    and with the same key, also by another leader.
+    """
+
+    _PAUSES = Backoff(2.0, 60.0)
+
+    def __init__(self, control: Control, url: str, term: int) -> None:
+        super().__init__(control, url, term)
+        self._full_url = url
+        self._channel: Channel | None = None
+        self._due = -inf  # what an earlier leader has left does not wait again
+        self._sent_at = -inf
+        self._delivered = 0
+        """The ID of the last change that was sent, in case it could not be stored."""
+
+    def send_test(self, requester: str) -> str:
+        """Send a test message; return why it did not reach everybody, or nothing."""
+        from flowctl.features.alerts.services.alert_messages import compose_test
+
+        try:
+            channel = self._open()
+            message = compose_test(requester, channel.options.name, self._control.clock.now())
+            return self._without_secrets(channel.confirm(message, new_id()))
+        except Exception as error:  # noqa: BLE001 - the user needs the cause, whatever it is
+            return self._without_secrets(self._reason(error))
+
+    def _open(self) -> Channel:
+        from flowctl.features.alerts.services.alert_channels import open_channel
+
+        if self._channel is None:
+            self._channel = open_channel(self._control, _name_of(self._url), self._full_url)
+        return self._channel
+
+    def _reason(self, error: Exception) -> str:
+        is_worded = isinstance(error, ValueError | OSError | RuntimeError)
+        return str(error) if is_worded else super()._reason(error)
+
+    def _work(self) -> None:
+        channel, alerts, term = self._open(), self._control.store.alerts, self._term
+        name, options = channel.identity, channel.options
+        channel.catch_up()
+        sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
+        if self._delivered > sent:
+            sent = sending = self._delivered
+            alerts.advance(name, sent, sending, term=term)
+        is_repeated = sending > sent
+        changes = alerts.changes(name, sent, MOST_CHANGES)
+        if changes and not is_repeated and self._control.clock.monotonic() < self._due:
+            return
+        end = sending if is_repeated or not changes else changes[-1].id
+        group = [item for item in changes if item.id <= end and channel.accepts(item.alert)]
+        if group:
+            alerts.advance(name, sent, end, term=term)
+            self._send(channel, group, None if is_repeated else sent)
+            self._delivered, self._sent_at = end, self._control.clock.monotonic()
+            reach("scheduler.alerted")
+        if len(changes) < MOST_CHANGES:  # otherwise the rest of a storm follows at once
+            now = self._control.clock.monotonic()
+            self._due = max(now + options.wait, self._sent_at + options.every)
+        if end > sent:
+            alerts.advance(name, end, end, term=term)
+
+    def _send(self, channel: Channel, group: Sequence[AlertChange], start: int | None) -> None:
+        """Send a group; one that is new and has not arrived is reopened from `start`, to take later changes."""
+        from flowctl.features.alerts.services.alert_messages import compose
+
+        message = compose(group, channel.options.name)
+        key = derived_id(channel.identity, str(group[-1].id), group[-1].at.isoformat())
+        try:
+            refused = channel.send(message, key)
+        except Exception as error:
+            if start is not None and not isinstance(error, RuntimeError | Unavailable):
+                self._control.store.alerts.advance(channel.identity, start, start, term=self._term)
+            raise
+        log.info("%s: sent %s", self.place, message.subject)
+        if refused:
+            log.warning("%s: %s", self.place, self._without_secrets(refused))
+
+
+class Adaptors:
+    """All adaptors of the settings, in one term."""
+
+    def __init__(self, control: Control, term: int) -> None:
+        self._clock = control.clock
+        self._all = [
+            _adaptor(control, url, term) for url in dict.fromkeys(control.settings.adaptors)
+        ]
+        places = [adaptor.place for adaptor in self._all]
+        for index, adaptor in enumerate(self._all):
+            if earlier := places[:index].count(adaptor.place):  # they differ only in what is hidden
+                adaptor.place += f"({earlier + 1})"
+
+    def run(self) -> int:
+        """Deliver to all adaptors; return their number.
+
+        Raises:
+            Misconfigured: some do not work; the message names them with the reason.
+        """
+        for adaptor in self._all:
+            adaptor.turn()
+        if troubles := [
+            f"{adaptor.place}: {adaptor.error}" for adaptor in self._all if adaptor.error
+        ]:
+            raise Misconfigured("; ".join(troubles))
+        return len(self._all)
+
+    def channels(self) -> list[AlertAdaptor]:
+        """Return the adaptors for alerts."""
+        return [adaptor for adaptor in self._all if isinstance(adaptor, AlertAdaptor)]
+
+    def finish(self, timeout: float) -> None:
+        """Wait for running deliveries of alerts, at most `timeout` seconds."""
+        deadline = self._clock.monotonic() + timeout
+        for adaptor in self.channels():
+            adaptor.finish(max(0.0, deadline - self._clock.monotonic()))
+
+    def statuses(self) -> list[tuple[str, float, str]]:
+        """Return for each adaptor its URL, for how many seconds it has accepted nothing, and why."""
+        return sorted(adaptor.status() for adaptor in self._all)
+
+
+def _name_of(url: str) -> str:
+    """Return the name of the adaptor; a URL without a scheme may be a part of a secret."""
+    return redact_url(url).partition(":")[0].partition("+")[0]
+
+
+def _adaptor(control: Control, url: str, term: int) -> Adaptor:
+    name = _name_of(url)
+    # An installed adaptor of such a name was there first.
+    is_for_alerts = name in FOR_ALERTS and name not in entry_points.installed(GROUP)
+    return (AlertAdaptor if is_for_alerts else Adaptor)(control, url, term)
+
+
+def adaptor_for(url: str) -> Deliver:
+    """Return the delivery function of a URL; `NAME:...` or `NAME+...` names the adaptor.
+
+    Raises:
+        Misconfigured: no package has an adaptor of this name, or several have.
+    """
+    name = _name_of(url)
+    if name in BUILT_IN:
+        return partial(BUILT_IN[name], url)
+    found: Deliver = entry_points.load(GROUP, name, "adaptor", {*BUILT_IN, *FOR_ALERTS})(url)
+    return found

@@ -1,0 +1,156 @@
+"""Samples measurements of all objects over time.
+
+A value is stored when it changed, else once a minute, so that an idle system writes almost nothing.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
+
+from flowctl.broker.base import Depth
+from flowctl.features.monitoring.jobs.call_counter import CallCounter
+from flowctl.features.monitoring.jobs.send_learner import SendLearner
+from flowctl.features.monitoring.jobs.traffic import TrafficMeter
+from flowctl.model.cluster.fleet import Agent, Worker
+from flowctl.model.cluster.placement import Fleet
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.states import AgentStatus
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.services.control import Control
+from flowctl.services.leader.snapshot import SnapshotReader
+
+STALE = 60.0
+"""Seconds after which an unchanged value is stored again."""
+
+Series = tuple[str, str, str]
+"""Kind, object and metric."""
+
+
+class Sampler:
+    """The last value of every series, in one term."""
+
+    def __init__(
+        self, control: Control, snapshots: SnapshotReader, term: int | None = None
+    ) -> None:
+        self._control = control
+        self._snapshots = snapshots
+        self._meter = TrafficMeter(control)
+        self._learner = SendLearner(control)
+        self._call_counter = CallCounter(control, term, (self._meter, self._learner))
+        self._last: dict[Series, tuple[float, float]] = {}
+
+    def run(self, now: datetime) -> int:
+        """Measure everything and store what changed; return the number of stored values."""
+        seen = self._snapshots.current()
+        self._call_counter.run()
+        measured = fleet_values(seen.fleet) | queue_values(seen.depths)
+        measured |= network_values(seen.model.owners, seen.depths)
+        moment = self._control.clock.monotonic()
+        fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
+        samples = [
+            Sample(at=now, kind=kind, object=name, metric=metric, value=value)
+            for (kind, name, metric), value in fresh.items()
+        ] + self._meter.samples(now, seen.model, seen.depths)
+        if samples:
+            self._control.store.scheduling.sample(samples)
+        kept = {key: self._last[key] for key in measured if key in self._last}
+        self._last = kept | {key: (value, moment) for key, value in fresh.items()}
+        self._learner.run(now, seen.model.sockets)
+        return len(samples)
+
+    def _is_news(self, key: Series, value: float, moment: float) -> bool:
+        last = self._last.get(key)
+        return last is None or last[0] != value or moment - last[1] >= STALE
+
+
+def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
+    """Return the measurements of queues."""
+    values: dict[Series, float] = {}
+    for name, depth in depths.items():
+        values["queue", name, "ready"] = depth.ready
+        values["queue", name, "unacked"] = depth.unacked
+    return values
+
+
+def network_values(
+    owners: Mapping[str, tuple[str, str]], depths: Mapping[str, Depth]
+) -> dict[Series, float]:
+    """Return the messages that wait in all queues of each network, and its dead letters."""
+    values: dict[Series, float] = defaultdict(float)
+    for name in owners.keys() & depths:
+        metric = "dead" if name.endswith(DEAD) else "ready"
+        values["network", owners[name][0], metric] += depths[name].waiting
+    return values
+
+
+def fleet_values(fleet: Fleet) -> dict[Series, float]:
+    """Return the measurements of agents, workers, processors, networks and the whole cluster."""
+    values: dict[Series, float] = defaultdict(float)
+    values.update(_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)))
+    values.update(_series("worker", ((item.name, _of_worker(item)) for item in fleet.workers)))
+    values.update(_series("cluster", [("all", _of_all(fleet))]))
+    shares = [(item.network, item.name, _of_processor(item)) for item in fleet.processors]
+    shares += [(item.network, item.processor, {"busy": item.busy}) for item in fleet.workers]
+    for network, processor, share in shares:
+        for metric, value in share.items():
+            values["processor", f"{network}/{processor}", metric] += value
+            values["network", network, metric] += value
+    return values
+
+
+def _series(
+    kind: str, objects: Iterable[tuple[str, dict[str, float]]]
+) -> Iterator[tuple[Series, float]]:
+    for name, values in objects:
+        for metric, value in values.items():
+            yield (kind, name, metric), value
+
+
+def agent_values(agent: Agent) -> dict[str, float]:
+    """Return the measurements of a host."""
+    resources = agent.resources
+    used = resources.memory_total - resources.memory_available
+    filled = resources.disk_total - resources.disk_free
+    return {
+        "cpu": round(resources.cpu_percent),
+        "load": round(resources.load, 1),
+        "memory": round(100 * used / resources.memory_total) if resources.memory_total else 0,
+        "disk": round(100 * filled / resources.disk_total) if resources.disk_total else 0,
+    }
+
+
+def _of_worker(worker: Worker) -> dict[str, float]:
+    return {
+        "cpu": round(worker.cpu_percent),
+        "memory": round(worker.memory, -6),
+        "busy": worker.busy,
+    }
+
+
+def _of_processor(processor: Processor) -> dict[str, float]:
+    return {
+        "wanted": target_concurrency(processor),
+        "deployed": processor.deployed_concurrency,
+        "running": processor.running_concurrency,
+        "busy": 0,
+    }
+
+
+def _of_all(fleet: Fleet) -> dict[str, float]:
+    well = [agent for agent in fleet.agents if agent.status is AgentStatus.RUNNING]
+    counts: dict[str, float] = {
+        "agents": len(well),
+        "cpus_total": sum(agent.slots for agent in well),
+        "cpus_running": sum(processor.running_concurrency for processor in fleet.processors),
+        "deployments": len(fleet.deployments),
+        "processors": len(fleet.processors),
+    }
+    for processor in fleet.processors:
+        counts[f"processors_{processor.status}"] = (
+            counts.get(f"processors_{processor.status}", 0) + 1
+        )
+    return counts

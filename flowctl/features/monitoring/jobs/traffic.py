@@ -1,0 +1,105 @@
+"""Measures what passes through each queue and network, for charts.
+
+Queues without traffic are skipped, so that an idle system writes nothing.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
+from functools import partial
+
+from flowctl.broker.base import Depth
+from flowctl.model.calls.call_events import Attempt
+from flowctl.model.calls.call_totals import OUTCOMES
+from flowctl.model.cluster.charts import BY_VERSION, Traffic, bucket_of
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+from flowctl.services.leader.flow_cache import CachedFlows
+
+_COMMIT = timedelta(seconds=1)
+"""The time until a received message is certainly recorded."""
+
+
+class TrafficMeter:
+    """The traffic since the last samples, in one term."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._first = control.clock.now().timestamp() * 1e6
+        """Calls that ended earlier belong to the time without a leader."""
+        self._at: datetime | None = None
+        self._lengths: dict[str, int] = {}
+        self._inputs: dict[tuple[str, str, str, int], Traffic] = defaultdict(Traffic)
+        """By network, socket and plug, and by the version that ran the calls."""
+
+    def count(self, network: str, attempts: Iterable[Attempt]) -> None:
+        """Add the calls of a commit that have ended."""
+        for attempt in attempts:
+            if attempt.status in OUTCOMES and attempt.finished >= self._first:
+                traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
+                traffic.taken += 1
+                traffic.failed += attempt.status == CallStatus.FAILED
+                traffic.bytes_in += attempt.input_size
+                traffic.bytes_out += attempt.size
+                if attempt.has_run:
+                    bucket = bucket_of(attempt.duration)
+                    traffic.durations[bucket] = traffic.durations.get(bucket, 0) + 1
+                else:
+                    traffic.unstarted += 1
+
+    def samples(
+        self, now: datetime, model: CachedFlows, depths: Mapping[str, Depth]
+    ) -> list[Sample]:
+        """Return the traffic since the last call, and begin to count again."""
+        since, self._at = self._at, now
+        lengths = {
+            name: depth.ready + depth.unacked
+            for name, depth in depths.items()
+            if name in model.consumers
+        }
+        before, self._lengths = self._lengths, lengths
+        if since is None or (seconds := (now - since).total_seconds()) <= 0:
+            return []
+        empty = partial(Traffic, round(seconds, 3))
+        found: dict[tuple[str, str], Traffic] = defaultdict(empty)
+        grown = [
+            (name, Traffic(growth=lengths[name] - before[name])) for name in lengths.keys() & before
+        ]
+        versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
+        for (network, socket, _, version), traffic in self._inputs.items():
+            if version:
+                versions[f"{network}/{socket.partition('.')[0]}", version].add(traffic)
+        for queue, traffic in [*self._of_queues(since, now, model), *grown]:
+            if traffic.taken or traffic.growth:
+                found["queue", queue].add(traffic)
+                found["network", queue.partition(".")[0]].add(traffic)
+        return [
+            Sample(at=now, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)
+            for (kind, name), traffic in found.items()
+        ] + [
+            Sample(at=now, kind="processor", object=name, metric=BY_VERSION, value=version, traffic=traffic)
+            for (name, version), traffic in versions.items()
+        ]  # fmt: skip
+
+    def _of_queues(
+        self, since: datetime, now: datetime, model: CachedFlows
+    ) -> list[tuple[str, Traffic]]:
+        """Remove and return what was counted, with the values that went into joins without a call."""
+        if any(plug.spec.argument or plug.spec.gather for plug in model.plugs):
+            calls = self._control.store.traffic.calls
+            for network, socket, plug, number in calls.count_joined(since - _COMMIT, now - _COMMIT):
+                self._inputs[network, socket, plug, 0].taken += number
+        inputs, self._inputs = self._inputs, defaultdict(Traffic)
+        if not inputs:
+            return []
+        plugs = {(plug.network, plug.name): plug.queue for plug in model.plugs}
+        sockets = {(socket.network, socket.name): socket.queue for socket in model.sockets}
+        return [
+            (queue, traffic)
+            for (network, socket, plug, _), traffic in inputs.items()
+            # Plugs of other networks, which are unknown here, send to the queue of the socket.
+            if (queue := plugs.get((network, plug)) or sockets.get((network, socket)))
+        ]

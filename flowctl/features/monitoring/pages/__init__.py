@@ -1,0 +1,1 @@
+"""The listings of monitoring, for the shell and the cockpit."""

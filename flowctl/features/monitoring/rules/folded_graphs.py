@@ -1,0 +1,101 @@
+"""Pictures in which a processor that stands for a network replaces its copies. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import structs
+
+from flowctl.features.monitoring.rules.live import ProcessorLive, with_sum
+from flowctl.model.networks.embedding import copies_of, owner, with_totals
+from flowctl.model.networks.flow import NetworkSpec, Plug, PlugSpec, Topology
+from flowctl.model.networks.naming import plug_name
+
+
+def fold_copies(topology: Topology) -> Topology:
+    """Return a network without the copies of others: their plugs end at the processors that users declared."""
+    users = {
+        processor.name: processor.spec.original.user
+        for processor in topology.processors
+        if processor.spec.original
+    }
+    if not users:
+        return topology
+    declared = {
+        plug_name(plug): plug for processor in topology.processors for plug in processor.spec.wiring
+    }
+    found = []
+    for plug in topology.plugs:
+        source, target = (users.get(owner(end)) for end in (plug.spec.source, plug.spec.target))
+        if source is None and target is None:
+            found.append(plug)
+        elif source != target:
+            found.append(structs.replace(plug, spec=_declared_plug(plug, declared, users)))
+    return structs.replace(
+        topology,
+        processors=tuple(
+            processor
+            for processor in with_totals(topology.processors)
+            if processor.name not in users
+        ),
+        sockets=tuple(socket for socket in topology.sockets if socket.processor not in users),
+        plugs=tuple(found),
+    )
+
+
+def _declared_plug(
+    plug: Plug, declared: Mapping[str, PlugSpec], users: Mapping[str, str]
+) -> PlugSpec:
+    """Return the plug of the recipe that a plug of a copy belongs to."""
+    if plug.name in declared:
+        return declared[plug.name]
+    for name, spec in declared.items():
+        if plug.name.startswith(f"{name}-"):  # its results leave the network in several places
+            return spec
+    source, target = (
+        f"{users[owner(end)]}.{end.partition('.')[2]}" if owner(end) in users else end
+        for end in (plug.spec.source, plug.spec.target)
+    )
+    return structs.replace(plug.spec, source=source, target=target)
+
+
+def shown_names(declared: NetworkSpec, whole: NetworkSpec) -> dict[str, str]:
+    """Return what the picture of a network shows in place of each copied processor, socket and plug.
+
+    `whole` is the network with its copies. Sockets and plugs within a copied network are not in the picture.
+    """
+    own = {processor.name for processor in declared.processors}
+    plugs = {plug_name(plug): plug for plug in declared.plugs}
+    found = {copy.name: copy.group for copy in whole.processors if copy.name not in own}
+    for carrier in whole.plugs:
+        name = plug_name(carrier)
+        if name not in plugs:  # its results leave the network in several places
+            name = name.removesuffix(f"-{carrier.source}")
+        if plug := plugs.get(name):
+            found[plug_name(carrier)] = name
+            found |= {carrier.source: plug.source, carrier.target: plug.target}
+    return found
+
+
+def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, ProcessorLive]:
+    """Return the measurements of the processors that stand for networks: those of all their copies together."""
+    made = {}
+    for user in with_totals(topology.processors):
+        parts = (
+            [found[copy.name] for copy in copies_of(topology.processors, user)]
+            if user.spec.network
+            else []
+        )
+        if not parts:
+            continue
+        busy = [part.utilisation for part in parts if part.utilisation is not None]
+        whole = ProcessorLive(
+            desired=sum(part.desired for part in parts),
+            running=user.running_concurrency,
+            utilisation=max(busy, default=None),
+            status=str(user.status),
+            limiting=next((part.limiting for part in parts if part.limiting), ""),
+            lock=found[user.name].lock,
+        )
+        made[user.name] = with_sum(whole, parts)
+    return made

@@ -1,0 +1,240 @@
+"""The numbers on the cards of a live graph: to those of `flow_graphs`, it adds recent traffic and all held work."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from msgspec import structs
+
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.rules.folded_graphs import totals
+from flowctl.features.monitoring.rules.live import (
+    SILENT,
+    STALLED,
+    Overlay,
+    PlugLive,
+    ProcessorLive,
+    with_state,
+    with_sum,
+)
+from flowctl.features.monitoring.services import flow_graphs
+from flowctl.features.monitoring.services.flow_graphs import FlowMeter, Reading, group_by
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.waits import DELAY, JOIN, Wait
+from flowctl.model.cluster.evidence import Sides
+from flowctl.model.cluster.findings import Finding
+from flowctl.model.networks.flow import Socket, Topology
+from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.planning import rollout_reports
+from flowctl.planning.findings import BRIEF_JOIN, PAUSED, silent_agent
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
+from flowctl.services.waits import waits
+
+STEP = 5.0
+"""Seconds per value of a history."""
+_STEPS = 28
+_REST, _LONGEST_REST = 100, 30.0
+"""Stored numbers are kept for a multiple of the time to read them, up to some seconds, so that large tables cost little."""
+
+
+@dataclass(frozen=True)
+class _Stored:
+    """The numbers that are read only every few seconds."""
+
+    network: tuple[str, int]
+    """Its name and revision."""
+    expires_at: datetime
+    depths: Mapping[str, tuple[datetime, float]]
+    """Earlier depths of queues."""
+    history: Mapping[str, Sequence[float]]
+    """Messages per second, by queue."""
+    waits: Mapping[str, Sequence[Wait]]
+    """By socket."""
+    timers: Mapping[str, int]
+    """By the queue of each plug with a delay."""
+    incomplete: Mapping[str, int]
+    """By `network.processor.socket`."""
+    silent: Mapping[str, Finding]
+    """The agents without heartbeats, by name."""
+    stalls: Mapping[str, str]
+    """The text of the alert of each stalled processor."""
+
+
+class CardMeter:
+    """Measures a network repeatedly; numbers that change slowly are kept between readings."""
+
+    def __init__(self) -> None:
+        self._stored: _Stored | None = None
+
+    def measure(self, control: Control, topology: Topology) -> Reading:
+        """Return the current numbers of plugs, processors and sockets."""
+        stored, network = self._stored, (topology.network.name, topology.network.revision)
+        if not stored or stored.network != network or control.clock.now() >= stored.expires_at:
+            stored = self._stored = _read_stored(control, topology)
+        dead = [dead_queue(socket.queue) for socket in topology.sockets]
+        meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
+        reading = meter.read()
+        overlay = _overlay(meter, reading, stored, _sides(control, topology))
+        return replace(reading, overlay=_with_pauses(overlay, topology))
+
+
+def _with_pauses(overlay: Overlay, topology: Topology) -> Overlay:
+    """Return numbers in which each socket has its own pause, instead of those of its processor."""
+    sockets = dict(overlay.sockets)
+    for socket in topology.sockets:
+        if sockets[socket.name].paused_sockets:
+            sockets[socket.name] = structs.replace(sockets[socket.name], paused_sockets=0)
+        if socket.paused:
+            sockets[socket.name] = structs.replace(
+                sockets[socket.name], status="paused", finding=f"{socket.name} {PAUSED}",
+                utilisation=None, limiting="",
+            )  # fmt: skip
+    return structs.replace(overlay, sockets=sockets)
+
+
+def _sides(control: Control, topology: Topology) -> list[Sides]:
+    if not any(processor.rollout for processor in topology.processors):
+        return []
+    active = control.store.rollouts.active(topology.network.name)
+    return [sides for rollout in active for sides in rollout_reports.sides(rollout)]
+
+
+def _read_stored(control: Control, topology: Topology) -> _Stored:
+    network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
+    queues = [socket.queue for socket in topology.sockets]
+    queues += [plug.queue for plug in with_queue(topology.plugs)]
+    depths, history = (
+        flow_graphs.earlier_depths(control, network.name),
+        _history(control, queues, now),
+    )
+    delaying = [plug.queue for plug in with_queue(topology.plugs) if plug.spec.delay]
+    timers = stored_calls.count_delayed(control, delaying)
+    by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
+    joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
+    found = waits.of_sockets(control, topology.sockets, topology.plugs)
+    has_scheduler = fleet.leader(control) is not None
+    silent = [silent_agent(a, now, has_scheduler=has_scheduler) for a in fleet.agents(control)]
+    keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
+    return _Stored(
+        network=(network.name, network.revision),
+        expires_at=now + timedelta(seconds=keep),
+        depths=depths,
+        history=history,
+        waits=group_by(found, lambda wait: wait.socket),
+        timers=timers,
+        incomplete={found.socket: found.count for found in joins},
+        silent={finding.name: finding for finding in silent if finding},
+        stalls={
+            alert.object: alert.sentence for alert in alerts.list_stalls(control, network.name)
+        },
+    )
+
+
+def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str, list[float]]:
+    """Return the messages per second of each queue with traffic, in steps that the scheduler has sampled."""
+    end = int(now.timestamp() / STEP) - 1
+    since = now - timedelta(seconds=STEP * (_STEPS + 2))
+    found: dict[str, list[float]] = {}
+    for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
+        if sample.traffic and sample.traffic.seconds:
+            values = found.setdefault(sample.object, [0.0] * _STEPS)
+            last, seconds = sample.at.timestamp(), sample.traffic.seconds
+            for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
+                if 0 <= (index := step - end + _STEPS) < _STEPS:
+                    shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
+                    values[index] += sample.value * shared / seconds / STEP
+    return found
+
+
+def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides]) -> Overlay:
+    topology, known = meter.topology, reading.overlay
+    sides = {both.processor: both for both in canaries}
+    processors = {
+        name: structs.replace(numbers, sides=sides[name]) if name in sides else numbers
+        for name, numbers in known.processors.items()
+    }
+    for name, workers in group_by(meter.workers, lambda worker: worker.processor).items():
+        # Their last report may be long out of date.
+        if name in processors and all(worker.agent in stored.silent for worker in workers):
+            why = stored.silent[workers[0].agent]
+            processors[name] = structs.replace(
+                processors[name], status=SILENT, running=None, utilisation=None,
+                finding=f"{why.text}; {why.remedy}",
+            )  # fmt: skip
+    for name in stored.stalls.keys() & processors:
+        processors[name] = structs.replace(
+            processors[name], status=STALLED, finding=stored.stalls[name]
+        )
+    inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
+    sockets = {
+        socket.name: _socket(
+            meter, stored, socket, known.sockets[socket.name],
+            {socket.queue: reading.sockets[socket.name]}
+            | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
+        )
+        for socket in topology.sockets
+    }  # fmt: skip
+    for name, own in group_by(topology.sockets, lambda socket: socket.processor).items():
+        # The figures of a rollout are those of the whole processor.
+        own_sides = sides.get(name) if len(own) == 1 else None
+        for socket in own:
+            task = with_state(sockets[socket.name], processors[name])
+            sockets[socket.name] = structs.replace(task, sides=own_sides)
+        processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
+    return Overlay(
+        plugs=_plugs(topology, known.plugs, stored),
+        processors=processors | totals(topology, processors),
+        sockets=sockets,
+    )
+
+
+def _plugs(
+    topology: Topology, known: Mapping[str, PlugLive], stored: _Stored
+) -> dict[str, PlugLive]:
+    """Return the numbers of the plugs with their delays, and with the values that they put into joins."""
+    plugs = dict(known)
+    for plug in topology.plugs:
+        if plug.spec.delay:
+            plugs[plug.name] = structs.replace(
+                plugs[plug.name],
+                delay=plug.spec.delay.text,
+                delayed=stored.timers.get(plug.queue, 0),
+            )
+        # A value that waits in a join has left its queue, although its call has not ended.
+        if (
+            stored.incomplete.get(f"{plug.network}.{plug.spec.target}")
+            and plug.queue in stored.history
+        ):
+            passed = stored.history[plug.queue][-1]
+            plugs[plug.name] = structs.replace(plugs[plug.name], out_rate=passed)
+    return plugs
+
+
+def _socket(
+    meter: FlowMeter,
+    stored: _Stored,
+    socket: Socket,
+    task: ProcessorLive,
+    queues: Mapping[str, PlugLive],
+) -> ProcessorLive:
+    """Return the numbers of a socket, which consumes these queues."""
+    histories = [stored.history[queue] for queue in queues if queue in stored.history]
+    by_reason = {wait.reason: wait for wait in stored.waits.get(socket.name, ())}
+    delayed, retrying = by_reason.pop(DELAY, None), by_reason.pop(HoldReason.RETRY, None)
+    if not socket.spec.join.field:
+        by_reason.pop(JOIN, None)
+    return structs.replace(
+        task,
+        history=tuple(map(sum, zip(*histories, strict=True))),
+        waiting=sum(queue.depth or 0 for queue in queues.values() if queue.has_backlog),
+        dead_letters=meter.depth(dead_queue(socket.queue)) or 0,
+        incomplete=stored.incomplete.get(f"{socket.network}.{socket.name}", 0),
+        delayed=delayed.count if delayed else 0,
+        retrying=retrying.count if retrying else 0,
+        waits=tuple(sorted(by_reason.values(), key=lambda wait: -wait.count)),
+        measured_at=meter.now if by_reason else None,
+    )

@@ -1,0 +1,103 @@
+"""The charts that belong together on a screen: those of an object, of a whole network, or of a page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import cache
+
+from flowctl.errors import NotFound
+from flowctl.features.monitoring.services import metrics, result_values
+from flowctl.model.cluster.charts import CHARTS, Chart
+from flowctl.model.networks.flow import Plug, Processor, Socket
+from flowctl.model.networks.pages import Pin
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import plugs, sockets
+from flowctl.services.queues import queues
+
+_FINDERS: dict[str, Callable[[Control, str], Processor | Socket | Plug]] = {
+    "processor": processors.find,
+    "socket": sockets.find,
+    "plug": plugs.find,
+}
+
+
+def address_of(control: Control, kind: str, name: str) -> str:
+    """Return the full address of an object whose name may lack its network.
+
+    Raises:
+        NotFound: there is no such object.
+    """
+    if kind == "queue":
+        return queues.find(control, name)
+    if kind == "network":
+        return control.store.flows.network(name).name
+    if kind in _FINDERS:
+        found = _FINDERS[kind](control, name)
+        return f"{found.network}/{found.name}"
+    return name
+
+
+def of_object(control: Control, kind: str, address: str, minutes: float) -> list[Chart]:
+    """Return the charts of an object that have data: the values of its calls, then its metrics.
+
+    Values named `id` or `..._id` are left out.
+    """
+    return [
+        chart
+        for read in (result_values.charts, metrics.charts)
+        for chart in read(control, kind, address, minutes=minutes).values()
+        if chart.series and chart.name.rpartition("_")[2] != "id"
+    ]
+
+
+def of_network(control: Control, network: str, chart: str = "messages") -> tuple[Pin, ...]:
+    """Return the pins for all charts of a network as a whole, and for one chart of each processor."""
+    own = (item.name for item in control.store.flows.processors(network) if not item.spec.original)
+    return (
+        *(Pin(chart=name) for name in CHARTS["network"]),
+        *(Pin(chart=chart, processor=name) for name in own),
+    )
+
+
+def read(
+    control: Control,
+    network: str,
+    pins: Collection[Pin],
+    minutes: float,
+    samples: metrics.SampleCache | None = None,
+) -> dict[Pin, Chart | None]:
+    """Return the chart of each pin, or None if it has no data. Each object is read once."""
+
+    @cache
+    def charts(kind: str, address: str, is_value: bool) -> dict[str, Chart]:
+        only = {pin.chart for pin in pins if (pin.kind, pin.address(network)) == (kind, address)}
+        try:
+            if is_value:
+                return result_values.charts(control, kind, address, minutes=minutes)
+            return metrics.charts(control, kind, address, minutes=minutes, only=only, cache=samples)
+        except NotFound:
+            return {}
+
+    return {
+        pin: charts(pin.kind, pin.address(network), bool(pin.value)).get(pin.value or pin.chart)
+        for pin in pins
+    }
+
+
+def pin_of(control: Control, kind: str, address: str) -> tuple[str, Pin] | None:
+    """Return the network of an object, and a pin that names it; None if its charts cannot be pinned.
+
+    A host has no network. A queue stands for its plug or socket.
+    """
+    network, _, name = address.rpartition("/")
+    if kind == "queue":
+        row = next((row for row in queues.rows_of(control) if row.name == address), None)
+        if row is None:
+            return None
+        network, name, kind = row.network, row.owner, "plug" if row.role == "plug" else "socket"
+    if kind == "network":
+        return address, Pin()
+    if kind == "agent":
+        return "", Pin(host=address)
+    return None if kind in ("worker", "version") else (network, Pin(**{kind: name}))

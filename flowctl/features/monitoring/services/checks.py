@@ -1,0 +1,342 @@
+"""The checks of a running cluster, for `status`, `why`, `doctor` and the cockpit.
+
+`observe` reads what several checks need, and `run` returns the findings of all `CHECKS`. Conditions
+and words that alerts, waits or listings need too are in `planning/findings.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import timedelta
+
+from flowctl.clock import host_offset
+from flowctl.errors import BrokerUnavailable, Denied
+from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, NO_PROGRESS
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.rules import daemon_findings, stalls
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import IncompleteJoins
+from flowctl.model.cluster.alerts import subject
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import Agent, Lease, Worker
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.schedule import Catchup
+from flowctl.model.networks.webhooks import REFUSED
+from flowctl.model.states import CallStatus, DeploymentStatus
+from flowctl.model.summaries import QueueRow
+from flowctl.planning import findings, rollout_reports
+from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope, unknown_network_error
+from flowctl.services.queues import queues
+from flowctl.services.waits import blocked_messages
+from flowctl.text.formatting import age, duration
+
+_LONG_TRANSACTION = 60.0
+_SKEW = 5.0
+"""Maximum seconds that a heartbeat may be in the future."""
+_RECENT_REFUSAL = timedelta(minutes=10)
+_RECENT_SKIP = timedelta(hours=1)
+_MOST_SKIPS = 1000
+_MOST_FAILURES = 1000
+"""Maximum failures of one minute that are read."""
+
+
+@dataclass(frozen=True)
+class Observation:
+    """A network, or all, with the daemons and servers at about one moment."""
+
+    control: Control
+    network: str
+    leader: Lease | None
+    agents: Sequence[Agent]
+    workers: Sequence[Worker]
+    processors: Sequence[Processor]
+    queues: Sequence[QueueRow] | None
+    """None if the broker did not respond, or was left out."""
+    servers: Sequence[Finding]
+    """Why the database or the broker accepts no changes."""
+
+
+def observe(
+    control: Control, network: str = "", *, with_broker: bool = True, may_write: bool = True
+) -> Observation:
+    """Read a network, or all. Only with `may_write` is the database probed by a write without effect."""
+    network = scope(control, network)
+    workers = control.store.fleet.workers(network=network)
+    processors = health.with_live_status(control, network, workers)
+    database = obstacles.database(control) if may_write else None
+    rows, broker = _read_queues(control, network, processors) if with_broker else (None, None)
+    return Observation(
+        control=control,
+        network=network,
+        leader=fleet.leader(control),
+        agents=ended_agents.mark(control.settings.paths, fleet.agents(control)),
+        workers=workers,
+        processors=processors,
+        queues=rows,
+        servers=list(filter(None, (database, broker))),
+    )
+
+
+def _read_queues(
+    control: Control, network: str, processors: Sequence[Processor]
+) -> tuple[list[QueueRow] | None, Finding | None]:
+    try:
+        rows = queues.list_with_orphans(control, network)
+    except BrokerUnavailable as error:
+        return None, findings.blocked_broker(error.message, error.remedy)
+    return blocked_messages.explain_queues(control, rows, network, processors), obstacles.broker(
+        control
+    )
+
+
+def run(seen: Observation) -> list[Finding]:
+    """Return the findings of all checks that the user has the rights for, causes before their effects."""
+    found = list(seen.servers)
+    for check in CHECKS:
+        with suppress(Denied):
+            found += check(seen)
+    return distinct(found)
+
+
+def distinct(found: Iterable[Finding]) -> list[Finding]:
+    """Return the first finding of each text in each network."""
+    first: dict[tuple[str, str], Finding] = {}
+    for finding in found:
+        first.setdefault((finding.network, finding.text), finding)
+    return list(first.values())
+
+
+def _network(seen: Observation) -> Iterator[Finding]:
+    if error := unknown_network_error(seen.control, seen.network):
+        yield Finding("network", Severity.ERROR, error.message, error.remedy)
+
+
+def _daemons(seen: Observation) -> Iterator[Finding]:
+    yield from findings.missing_daemons(seen.leader, seen.agents)
+    now, has_scheduler = seen.control.clock.now(), seen.leader is not None
+    for agent in seen.agents:
+        yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
+
+
+def _hosts(seen: Observation) -> Iterator[Finding]:
+    hosts = fleet.hosts(seen.control)
+    yield from daemon_findings.missing_standbys(fleet.schedulers(seen.control), hosts)
+    yield from daemon_findings.incomplete_hosts(hosts)
+    workers = fleet.with_releases(seen.control, seen.workers)
+    yield from daemon_findings.outdated_workers(workers, seen.agents, hosts)
+
+
+def _extensions(seen: Observation) -> Iterator[Finding]:
+    return extensions.find_problems(seen.control, seen.leader, seen.processors)
+
+
+def _processors(seen: Observation) -> Iterator[Finding]:
+    yield from filter(None, map(findings.undesired_state, seen.processors))
+    yield from filter(None, map(findings.closed_gate, seen.processors))
+    for processor in seen.processors:
+        yield from findings.paused_sockets(processor)
+
+
+def _progress(seen: Observation) -> Iterator[Finding]:
+    """Yield the stalled processors; only the scheduler watches them for long enough."""
+    for alert in alerts.list_stalls(seen.control, seen.network):
+        yield findings.stalled(alert, stalls.named_call(alert.sentence))
+
+
+def _deployments(seen: Observation) -> Iterator[Finding]:
+    for deployment in fleet.deployments(seen.control, seen.network):
+        if deployment.status is DeploymentStatus.LOST:
+            yield findings.failed_deployment(deployment)
+
+
+def _rollouts(seen: Observation) -> Iterator[Finding]:
+    if any(processor.rollout for processor in seen.processors):
+        for rollout in seen.control.store.rollouts.active(seen.network):
+            yield from rollout_reports.findings(rollout)
+
+
+def _queues(seen: Observation) -> Iterator[Finding]:
+    return filter(None, map(blocked_messages.finding, seen.queues or ()))
+
+
+def _joins(seen: Observation) -> Iterator[Finding]:
+    """Yield the joins that their runs cannot complete, and those that have waited long without being meant to."""
+    now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
+    expected = [
+        f"{processor.network}.{processor.name}.{socket.name}"
+        for processor in seen.processors
+        for socket in processor.spec.sockets
+        if socket.join.field or socket.join.timeout
+    ]
+    explained: dict[str, IncompleteJoins] = {}
+    for runs in findings.JOIN_CAUSES:
+        before = now - (findings.BRIEF_JOIN if runs else findings.LONG_JOIN)
+        for joins in incomplete(seen.network, before, runs=runs, without=() if runs else expected):
+            known = explained.get(joins.socket)
+            if known is None or joins.count > known.count or joins.oldest_at < known.oldest_at:
+                explained[joins.socket] = joins
+                yield findings.incomplete_joins(joins, now, runs)
+
+
+def _webhooks(seen: Observation) -> Iterator[Finding]:
+    if any(own.webhook for processor in seen.processors for own in processor.spec.sockets):
+        yield from refused_deliveries(seen.control, seen.network)
+
+
+def refused_deliveries(control: Control, network: str) -> list[Finding]:
+    """Return a finding for each recent reason for which a webhook refused deliveries."""
+    now = control.clock.now()
+    events = control.store.events.list(
+        "socket", network=network, action=REFUSED, since=now - _RECENT_REFUSAL, newest=True
+    )
+    return distinct(
+        Finding(
+            "webhooks", Severity.WARNING, f"webhook {event.object} refused deliveries: {event.note}",
+            details=f" ({age(event.at, now)} ago)", kind="socket", name=event.object,
+            network=event.network, processor=event.object.partition(".")[0],
+        )
+        for event in reversed(events)
+    )  # fmt: skip
+
+
+def _schedules(seen: Observation) -> Iterator[Finding]:
+    """Yield the times of a calendar that the default of `catchup` has recently left out."""
+    store = seen.control.store
+    since = seen.control.clock.now() - _RECENT_SKIP
+    events = store.events.list(
+        "schedule",
+        network=seen.network,
+        action="missed",
+        since=since,
+        newest=True,
+        limit=_MOST_SKIPS,
+    )
+    skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
+    for socket in store.flows.sockets(seen.network) if skips else ():
+        if not (socket.spec.schedule and socket.spec.schedule.cron):
+            continue
+        for event in skips:
+            if (event.network, event.object) == (socket.network, socket.name):
+                yield Finding(
+                    "schedules", Severity.NOTICE, f"schedule {socket.name} has {event.note}",
+                    f"flowctl schedule backfill {socket.network}/{socket.name} --from TIME",
+                    kind="socket", name=socket.name, network=socket.network, processor=socket.processor,
+                )  # fmt: skip
+
+
+def _calls(seen: Observation) -> Iterator[Finding]:
+    return (finding for finding, _ in recent_failures(seen.control, seen.network))
+
+
+def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, int]]:
+    """Return a finding for each processor whose calls failed in the last minute, with their number."""
+    recent = CallFilter(
+        network=network, status=(CallStatus.FAILED,), limit=_MOST_FAILURES, most=1,
+        since=control.clock.now() - timedelta(minutes=1),
+    )  # fmt: skip
+    records = control.store.traffic.calls
+    failed: dict[tuple[str, str], list[Call]] = {}
+    for call in records.page(recent)[0] if records.count(recent) else ():
+        failed.setdefault((call.network, call.socket.partition(".")[0]), []).append(call)
+    return [(_failed_calls(control, calls), len(calls)) for _, calls in sorted(failed.items())]
+
+
+def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
+    """Return the finding about the failed calls of a processor; it names the tasks if there are several."""
+    last = calls[0]
+    has_several = len(control.store.flows.sockets(last.network, last.socket.partition(".")[0])) > 1
+    sockets = [call.socket for call in calls] if has_several else []
+    return findings.failed_calls(last, len(calls), "in the last minute", sockets)
+
+
+def _library(seen: Observation) -> Iterator[Finding]:
+    processors = {
+        f"{item.network}/{item.name}": item for item in seen.processors if item.spec.library
+    }
+    if processors:
+        from flowctl.services.editing import library  # loads the recipe parser
+
+        for outdated in library.find_outdated(seen.control, processors.values()):
+            yield findings.about(processors[outdated.address], outdated.text, outdated.remedy)
+
+
+def _copies(seen: Observation) -> Iterator[Finding]:
+    if users := {processor.network for processor in seen.processors if processor.spec.network}:
+        from flowctl.services.networks import outdated_copies
+
+        yield from filter(
+            None, (outdated_copies.check(seen.control, name) for name in sorted(users))
+        )
+
+
+def _clocks(seen: Observation) -> Iterator[Finding]:
+    """Check the clock of this host, and of agents that cannot compare theirs with the database's."""
+    clock = seen.control.clock
+    found = [findings.wrong_clock(round(host_offset(clock)))]
+    for agent in seen.agents:
+        ahead = (agent.heartbeat_at - clock.now()).total_seconds()
+        if ahead > _SKEW and not agent.resources.clock_offset:
+            found.append(findings.wrong_clock(round(ahead), agent.name))
+    return filter(None, found)
+
+
+def _transactions(seen: Observation) -> Iterator[Finding]:
+    if seen.control.store.events.has_moved():
+        text = (
+            "the database was moved from another server:"
+            " `listen`, adaptors and counters of calls wait until its events are renumbered"
+        )
+        remedy = "the scheduler does that when it runs; or: flowctl db migrate"
+        yield Finding("transactions", Severity.NOTICE, text, remedy)
+    since = seen.control.store.events.first_held_at()
+    seconds = (seen.control.clock.now() - since).total_seconds() if since else 0.0
+    if seconds >= _LONG_TRANSACTION:
+        text = (
+            f"a transaction in the database has been open for {duration(seconds)}:"
+            " `listen`, adaptors and counters of calls wait for it"
+        )
+        remedy = "end it: see backend_xid in pg_stat_activity"
+        yield Finding("transactions", Severity.NOTICE, text, remedy)
+
+
+def _alerts(seen: Observation) -> Iterator[Finding]:
+    """Yield the active alerts about what only the scheduler measures."""
+    for alert in alerts.list_alerts(seen.control, seen.network):
+        if alert.rule in CHECKED_RULES or alert.rule == NO_PROGRESS:
+            continue
+        severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE
+        kind, name = subject(alert.kind, alert.object, alert.name)
+        readers = (row.reader for row in seen.queues or () if (kind, name) == ("queue", row.name))
+        yield Finding(
+            "alerts", Severity.ERROR if alert.kind == "adaptor" else severity, alert.sentence,
+            details=f", since {age(alert.at, seen.control.clock.now())}",
+            kind=kind, name=name, network=alert.network,
+            processor=name.partition(".")[0] if kind in ("processor", "socket") else next(readers, ""),
+        )  # fmt: skip
+
+
+CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
+    _network,
+    _daemons,
+    _hosts,
+    _extensions,
+    _processors,
+    _progress,
+    _deployments,
+    _rollouts,
+    _queues,
+    _calls,
+    _joins,
+    _webhooks,
+    _schedules,
+    _library,
+    _copies,
+    _clocks,
+    _transactions,
+    _alerts,
+)

@@ -1,0 +1,491 @@
+"""Graphs of networks with their current numbers.
+
+Depths come from the broker, throughput from the recorded calls, and trends from the samples of the
+scheduler. Numbers without measurements are unknown.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import TypeVar
+
+from msgspec import structs
+
+from flowctl.broker.base import Depth
+from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
+from flowctl.features.monitoring.rules import stalls
+from flowctl.features.monitoring.rules.bottleneck import (
+    Limit,
+    PlugRate,
+    ProcessorLoad,
+    find_limit,
+    is_rated,
+)
+from flowctl.features.monitoring.rules.build import Graph, VertexKind, around, build
+from flowctl.features.monitoring.rules.folded_graphs import fold_copies, totals
+from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
+from flowctl.features.monitoring.rules.tasks import as_tasks
+from flowctl.model.calls.call_queries import InputRate
+from flowctl.model.calls.canvas import START, Step, nodes
+from flowctl.model.cluster.fleet import LongCall, Worker
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
+from flowctl.model.networks.limits import RateScope
+from flowctl.model.networks.naming import nearest
+from flowctl.model.states import CallStatus, Desired
+from flowctl.planning import findings, rates
+from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.recipe.syntax import expression
+from flowctl.services.control import Control
+from flowctl.services.queues import backlog
+
+T = TypeVar("T")
+K = TypeVar("K", bound=Hashable)
+SPAN = 20.0
+"""The time range of rates in seconds; shorter for a flow that has just started."""
+_DOMINANT = 0.25
+"""The part of the work of a bottleneck from which its busiest task counts as the cause."""
+UNCHANGED = timedelta(seconds=90)
+"""Maximum age of a sample: the scheduler repeats unchanged ones every minute, or later under load."""
+
+
+@dataclass(frozen=True)
+class GraphSelection:
+    """The part of a network to draw, and its level of detail."""
+
+    grain: VertexKind = VertexKind.PROCESSOR
+    rows: bool = False
+    focus: str = ""
+    hops: int = 1
+    as_tasks: bool = False
+    """Whether sockets are drawn as the tasks of an application."""
+
+
+def graph(topology: Topology, selection: GraphSelection) -> Graph:
+    """Return the graph of a network, or of the surroundings of one vertex.
+
+    A network that is used as a processor is one vertex.
+
+    Raises:
+        NotFound: there is no such vertex.
+    """
+    topology = fold_copies(topology)
+    whole = build(topology, selection.grain, rows=selection.rows, calls=_called_sockets(topology))
+    if selection.as_tasks:
+        whole = as_tasks(whole, topology)
+    if not selection.focus:
+        return whole
+    if selection.hops < 0:
+        raise InvalidInput("the number of hops must be 0 or more")
+    names = [vertex.name for vertex in whole.vertices]
+    near = [v.name for v in whole.vertices if selection.focus in (v.name, v.processor)]
+    if not near:
+        raise NotFound(selection.grain, selection.focus, near=nearest(selection.focus, names))
+    return around(whole, near, selection.hops)
+
+
+def with_sends(control: Control, topology: Topology) -> Topology:
+    """Return a network with the sends between its sockets that the scheduler has learned."""
+    canvases = {processor.name for processor in topology.processors if processor.spec.canvas}
+    names = {s.id: s.name for s in topology.sockets if s.processor not in canvases}
+    pairs = control.store.learned_sends.read()
+    sends = sorted((names[one], names[two]) for one, two in pairs if one in names and two in names)
+    return structs.replace(topology, sends=tuple(sends))
+
+
+def _called_sockets(topology: Topology) -> dict[str, list[str]]:
+    """Return the sockets that each canvas of a network calls, by its first socket."""
+    mine = f"{topology.network.name}/"
+    return {
+        f"{processor.name}.{START}": [
+            node.socket.removeprefix(mine)
+            for _, node in nodes(expression.read(processor.spec.canvas))
+            if isinstance(node, Step)
+        ]
+        for processor in topology.processors
+        if processor.spec.canvas
+    }
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The numbers of a network at one moment."""
+
+    overlay: Overlay
+    limit: Limit | None
+    broker: bool
+    """Whether the broker responded; otherwise depths are unknown."""
+    sockets: Mapping[str, PlugLive]
+    """The numbers of the queues of direct calls, by socket."""
+
+
+def measure(control: Control, topology: Topology) -> Reading:
+    """Return the current numbers."""
+    return read_meter(control, topology, earlier_depths(control, topology.network.name)).read()
+
+
+def earlier_depths(control: Control, network: str) -> dict[str, tuple[datetime, float]]:
+    """Return the depths from which the growth of queues is measured, with their times."""
+    since = control.clock.now() - timedelta(seconds=SPAN)
+    return depths_at(queue_samples(control, network, since), since)
+
+
+def read_meter(
+    control: Control,
+    topology: Topology,
+    before: Mapping[str, tuple[datetime, float]],
+    queues: Sequence[str] = (),
+) -> FlowMeter:
+    """Read the data for the current numbers, with the depths of further `queues`."""
+    name, now = topology.network.name, control.clock.now()
+    since = now - timedelta(seconds=SPAN)
+    return FlowMeter(
+        topology=topology,
+        paces=control.store.traffic.calls.pace(name, since),
+        depths=_depths(control, topology, queues),
+        before=before,
+        workers=control.store.fleet.workers(network=name),
+        now=now,
+    )
+
+
+def _depths(
+    control: Control, topology: Topology, more: Sequence[str]
+) -> Mapping[str, Depth] | None:
+    names = [socket.queue for socket in topology.sockets]
+    names += [*(plug.queue for plug in topology.plugs), *more]
+    try:
+        found = backlog.due_depths(control, names)
+    except BrokerUnavailable:
+        return None
+    return {name: found.get(name, Depth()) for name in names}
+
+
+Recorded = Mapping[str, Mapping[str, Sequence[Sample]]]
+"""The samples of each object by metric, the oldest first."""
+
+
+def queue_samples(
+    control: Control, network: str, since: datetime, until: datetime | None = None
+) -> Recorded:
+    """Return the recorded depths of the queues of a network from a moment on.
+
+    A value that stays the same is sampled only once in `UNCHANGED`, so earlier samples are included.
+    """
+    found: dict[str, dict[str, list[Sample]]] = {}
+    for metric in ("ready", "unacked"):
+        for sample in control.store.scheduling.samples(
+            "queue", "", metric, since - UNCHANGED, until
+        ):
+            if sample.object.startswith(f"{network}."):
+                found.setdefault(sample.object, {}).setdefault(metric, []).append(sample)
+    return found
+
+
+def depths_at(recorded: Recorded, moment: datetime) -> dict[str, tuple[datetime, float]]:
+    """Return the depth of each queue at a moment, or at its first sample after it."""
+    return {queue: _depth_at(moment, list(parts.values())) for queue, parts in recorded.items()}
+
+
+def _depth_at(since: datetime, series: Sequence[Sequence[Sample]]) -> tuple[datetime, float]:
+    """Return the sum of several series at the first moment since `since` at which all are known."""
+    at = max(since, *(samples[0].at for samples in series))
+    return at, sum(
+        [sample.value for sample in samples if sample.at <= at][-1] for samples in series
+    )
+
+
+@dataclass(frozen=True)
+class FlowMeter:
+    """The data that was read, and numbers derived from it."""
+
+    topology: Topology
+    paces: Sequence[InputRate]
+    depths: Mapping[str, Depth] | None
+    """The queues whose depth is known; None if the broker did not respond."""
+    before: Mapping[str, tuple[datetime, float]]
+    workers: Sequence[Worker]
+    now: datetime
+    has_calls: bool = True
+    """Whether calls of this time are still recorded."""
+
+    def read(self) -> Reading:
+        """Return the overlay and the bottleneck."""
+        plugs = {plug.name: self._plug(plug) for plug in self.topology.plugs}
+        stages = [self._stage(processor, plugs) for processor in self.topology.processors]
+        limit = find_limit(stages, self._flows(plugs))
+        limit = self._with_cause(limit) if limit else None
+        processors = {
+            stage.name: self._processor(processor, stage, limit)
+            for processor, stage in zip(self.topology.processors, stages, strict=True)
+        }
+        processors |= totals(self.topology, processors)
+        tasks = {
+            socket.name: self._task(socket, processors[socket.processor], limit)
+            for socket in self.topology.sockets
+        }
+        overlay = Overlay(plugs=plugs, processors=processors, sockets=tasks)
+        sockets = {socket.name: self._socket(socket) for socket in self.topology.sockets}
+        return Reading(overlay, limit, self.depths is not None, sockets)
+
+    def _plug(self, plug: Plug) -> PlugLive:
+        counted = self._is_counted(plug.spec.target)
+        leaving = self._rate(self._came.get(plug.name, ())) if counted else None
+        return self._live(plug.queue, plug.spec.target, leaving, plug.spec.queue.max_length)
+
+    def _socket(self, socket: Socket) -> PlugLive:
+        counted = self._is_counted(socket.name)
+        leaving = self._rate(self._direct.get(socket.name, ())) if counted else None
+        return self._live(socket.queue, socket.name, leaving, socket.spec.queue.max_length)
+
+    def _live(self, queue: str, socket: str, leaving: float | None, limit: int) -> PlugLive:
+        depth, change = self.depth(queue), self._change(queue)
+        taken = self.depths[queue].unacked if self.depths and depth else 0
+        return PlugLive(
+            depth=depth,
+            in_rate=None if leaving is None else rates.arrival_rate(leaving, change),
+            out_rate=leaving,
+            trend=rates.trend(leaving or 0.0, change),
+            limit=limit,
+            in_progress=min(taken, self._concurrency.get(_owner(socket), taken)),
+        )
+
+    @cached_property
+    def _span(self) -> float:
+        """Return the measured time in seconds, without the time before the first call."""
+        begun = [pace.first - timedelta(seconds=pace.seconds / pace.calls) for pace in self.paces]
+        seconds = (self.now - min(begun)).total_seconds() if begun else SPAN
+        return min(SPAN, max(1.0, seconds))
+
+    def _is_counted(self, socket: str) -> bool:
+        """Return whether every call of a socket is recorded."""
+        return self.has_calls and socket.partition(".")[0] in self._tracked
+
+    @cached_property
+    def _tracked(self) -> frozenset[str]:
+        return frozenset(p.name for p in self.topology.processors if p.spec.track is Track.ALL)
+
+    # By what they are about, so that a network of a thousand processors is read in one pass.
+
+    @cached_property
+    def _ran(self) -> dict[str, list[InputRate]]:
+        """The calls of each processor."""
+        return group_by(self.paces, lambda pace: _owner(pace.socket))
+
+    @cached_property
+    def _ended(self) -> dict[str, list[InputRate]]:
+        """The calls of each socket whose function has run."""
+        ran = [
+            pace for pace in self.paces if pace.status in (CallStatus.FINISHED, CallStatus.FAILED)
+        ]
+        return group_by(ran, lambda pace: pace.socket)
+
+    @cached_property
+    def _concurrency(self) -> dict[str, int]:
+        return {item.name: item.running_concurrency for item in self.topology.processors}
+
+    @cached_property
+    def _came(self) -> dict[str, list[InputRate]]:
+        """The calls that came over each plug."""
+        return group_by(self.paces, lambda pace: pace.plug)
+
+    @cached_property
+    def _direct(self) -> dict[str, list[InputRate]]:
+        """The calls that came over no plug of this network, by socket."""
+        own = {plug.name for plug in self.topology.plugs}
+        sent = [pace for pace in self.paces if pace.plug not in own]
+        return group_by(sent, lambda pace: pace.socket)
+
+    @cached_property
+    def _entries(self) -> dict[str, list[Socket]]:
+        return group_by(self.topology.sockets, lambda socket: socket.processor)
+
+    @cached_property
+    def _inbound(self) -> dict[str, list[Plug]]:
+        return group_by(self.topology.plugs, lambda plug: _owner(plug.spec.target))
+
+    @cached_property
+    def _serving(self) -> dict[str, list[Worker]]:
+        return group_by(self.workers, lambda worker: worker.processor)
+
+    def _rate(self, paces: Sequence[InputRate]) -> float:
+        return rates.departure_rate(paces, self._span)
+
+    def depth(self, queue: str) -> int | None:
+        """Return the messages in a queue; None if that is unknown."""
+        depth = self.depths.get(queue) if self.depths else None
+        return depth.ready + depth.unacked if depth else None
+
+    def _change(self, queue: str) -> float:
+        """Return the growth of a queue per second; 0 if unknown."""
+        depth = self.depth(queue)
+        at, earlier = self.before.get(queue, (self.now, 0.0))
+        seconds = (self.now - at).total_seconds()
+        return 0.0 if depth is None else rates.growth_rate(earlier, depth, seconds)
+
+    def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
+        name = processor.name
+        paused = processor.paused_sockets  # no concurrency would shorten their queues
+        entries = [socket for socket in self._entries.get(name, ()) if not socket.paused]
+        carried = [plug for plug in self._inbound.get(name, ()) if plug.spec.target not in paused]
+        sent = [pace for socket in entries for pace in self._direct.get(socket.name, ())]
+        direct = sum(self._change(socket.queue) for socket in entries)
+        waiting = sum(self.depth(socket.queue) or 0 for socket in entries)
+        return ProcessorLoad(
+            name=name,
+            concurrency=processor.running_concurrency,
+            utilisation=self._utilisation(processor),
+            done=self._rate(self._ran.get(name, ())),
+            direct=rates.arrival_rate(self._rate(sent), direct),
+            depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
+            serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
+            rate=self._allowed_rate(processor),
+            is_shared=processor.spec.calls_per_executor > 1,
+            has_changed=0 <= (self.now - processor.updated_at).total_seconds() < SPAN,
+        )
+
+    def _allowed_rate(self, processor: Processor) -> float:
+        """Return the calls a second that the rate limit of a processor allows; 0 without one."""
+        rate = processor.spec.rate
+        if rate is None:
+            return 0.0
+        workers = len(self._serving.get(processor.name, ())) or 1
+        return rate.calls / rate.per * (workers if rate.scope is RateScope.WORKER else 1)
+
+    def _utilisation(self, processor: Processor) -> float | None:
+        """Return the utilisation of a processor, from the duration of its calls or the state of its workers."""
+        ran = self._ran.get(processor.name, ())
+        if processor.running_concurrency and sum(pace.calls for pace in ran) >= 10:
+            spent = sum(pace.seconds for pace in ran)
+            return min(1.0, spent / (self._span * processor.running_concurrency))
+        mine = self._serving.get(processor.name, ())
+        is_shared = processor.spec.calls_per_executor > 1
+        capacity = (
+            processor.running_concurrency if is_shared else sum(worker.executors for worker in mine)
+        )
+        # Executors that are being replaced finish their calls, and are busy but not counted.
+        return min(1.0, sum(worker.busy for worker in mine) / capacity) if capacity else None
+
+    def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
+        paused = {socket.name for socket in self.topology.sockets if socket.paused}
+        return [
+            PlugRate(
+                source=_owner(plug.spec.source),
+                target=_owner(plug.spec.target),
+                rate=plugs[plug.name].in_rate or 0.0,
+            )
+            for plug in self.topology.plugs
+            if plug.spec.target not in paused
+        ]
+
+    def _processor(
+        self, processor: Processor, stage: ProcessorLoad, limit: Limit | None
+    ) -> ProcessorLive:
+        numbers = ProcessorLive(
+            desired=target_concurrency(processor),
+            running=processor.running_concurrency,
+            utilisation=stage.utilisation,
+            status=str(processor.status),
+            limiting=limit.reason if limit and limit.processor == processor.name else "",
+            lock=processor.lock.sentence if processor.lock else "",
+            finding=next((finding.text for finding in findings.of_processor(processor)), ""),
+            closed=bool(processor.closed),
+            paused_sockets=len(processor.paused_sockets),
+            rate_limit=stage.rate,
+            is_rate_limited=is_rated(stage) and stage.serves,
+        )
+        return self._with_calls(numbers, self._entries.get(processor.name, ()))
+
+    @cached_property
+    def _long_calls(self) -> dict[str, list[LongCall]]:
+        return group_by(stalls.long_calls(self.workers), lambda call: call.socket)
+
+    @cached_property
+    def _spent(self) -> defaultdict[str, float]:
+        """The seconds for which executors were busy, by socket and by processor."""
+        times = [(pace.socket, pace.seconds) for paces in self._ended.values() for pace in paces]
+        times += [
+            (call.socket, min(self._span, max(0.0, (self.now - call.since).total_seconds())))
+            for calls in self._long_calls.values()
+            for call in calls
+        ]
+        found: defaultdict[str, float] = defaultdict(float)
+        for socket, seconds in times:
+            found[socket] += seconds
+            found[_owner(socket)] += seconds
+        return found
+
+    @cached_property
+    def _queued(self) -> Counter[str]:
+        """The messages in the queues of each socket."""
+        found = Counter({item.name: self.depth(item.queue) or 0 for item in self.topology.sockets})
+        for plug in self.topology.plugs:
+            found[plug.spec.target] += self.depth(plug.queue) or 0
+        return found
+
+    def _with_cause(self, limit: Limit) -> Limit:
+        """Name the task that takes the time of a bottleneck, or else the one whose calls wait."""
+        sockets = [socket.name for socket in self._entries.get(limit.processor, ())]
+        if len(sockets) < 2:
+            return structs.replace(limit, socket="".join(sockets))
+        is_busy = self._spent[limit.processor] and not (limit.stuck or limit.rated or limit.idle)
+        work: Mapping[str, float] = self._spent if is_busy else self._queued
+        worst = max(sockets, key=lambda name: work[name])
+        others = [work[name] for name in sockets if name != worst]
+        if work[worst] <= max(_DOMINANT * (work[worst] + sum(others)), *others):
+            return limit
+        cause = "takes the most time" if is_busy else "has the most messages"
+        return structs.replace(limit, socket=worst, reason=f"{limit.reason}; {worst} {cause}")
+
+    def _task(self, socket: Socket, processor: ProcessorLive, limit: Limit | None) -> ProcessorLive:
+        """Return the numbers of a socket: the state of its processor, with its own figures and verdict."""
+        numbers = structs.replace(
+            processor,
+            is_task=True,
+            has_long_call=socket.name in self._long_calls,
+            utilisation=self._share(socket, processor),
+            limiting=limit.reason if limit and limit.socket == socket.name else "",
+            is_rate_limited=processor.is_rate_limited and self._queued[socket.name] > 0,
+        )
+        return self._with_calls(numbers, [socket])
+
+    def _share(self, socket: Socket, processor: ProcessorLive) -> float | None:
+        """Return the part of the time of a processor's executors that one of its sockets takes."""
+        if len(self._entries[socket.processor]) == 1 or processor.utilisation is None:
+            return processor.utilisation
+        own, whole = self._spent[socket.name], self._spent[socket.processor]
+        if not own:
+            return 0.0 if self._is_counted(socket.name) else None
+        share = own / max(whole, self._span * (processor.running or 0))
+        if socket.name in self._long_calls:  # workers report only one of them for each socket
+            return max(share, processor.utilisation * own / whole)
+        return share
+
+    def _with_calls(self, numbers: ProcessorLive, sockets: Sequence[Socket]) -> ProcessorLive:
+        """Return numbers with the rate, duration and failures of the calls of some sockets."""
+        ran = [pace for socket in sockets for pace in self._ended.get(socket.name, ())]
+        calls = sum(pace.calls for pace in ran)
+        is_counted = any(self._is_counted(socket.name) for socket in sockets)
+        return structs.replace(
+            numbers,
+            rate=self._rate(ran) if is_counted else None,
+            seconds=sum(pace.seconds for pace in ran) / calls if calls else None,
+            failures=sum(pace.calls for pace in ran if pace.status is CallStatus.FAILED),
+        )
+
+
+def group_by(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+    """Return things by what `key` says of each."""
+    found: dict[K, list[T]] = {}
+    for thing in things:
+        found.setdefault(key(thing), []).append(thing)
+    return found
+
+
+def _owner(socket: str) -> str:
+    """Return the processor of a socket."""
+    return socket.partition(".")[0]

@@ -1,0 +1,79 @@
+"""Queues with their depths, rates and the time until they are empty or full."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from flowctl.features.monitoring.rules.live import PlugLive
+from flowctl.features.monitoring.services import flow_graphs
+from flowctl.model.cluster.findings import Finding
+from flowctl.model.networks.flow import Topology
+from flowctl.model.networks.naming import with_queue
+from flowctl.model.summaries import QueueRates, QueueRow, Trend
+from flowctl.planning import findings
+from flowctl.services.control import Control
+from flowctl.services.networks import networks
+from flowctl.services.object_names import scope
+from flowctl.services.queues import queues
+from flowctl.services.waits import blocked_messages
+
+Measured = Sequence[tuple[Topology, flow_graphs.Reading]]
+"""Networks with their current numbers."""
+
+
+def measure(control: Control, network: str = "") -> Measured:
+    """Return the current numbers of a network, or of all."""
+    chosen = scope(control, network)
+    names = [found.name for found in control.store.flows.networks() if chosen in ("", found.name)]
+    found = [networks.topology(control, name) for name in names]
+    return [(topology, flow_graphs.measure(control, topology)) for topology in found]
+
+
+def list_rates(control: Control, network: str = "") -> list[QueueRates]:
+    """Return the queues of a network, or of all, with their rates."""
+    numbers, rows = measure(control, network), queues.list_queues(control, network)
+    return with_rates(
+        blocked_messages.explain_queues(control, rows, scope(control, network)), numbers
+    )
+
+
+def with_rates(rows: Iterable[QueueRow], numbers: Measured) -> list[QueueRates]:
+    """Add the rates to queues."""
+    live = _live(numbers)
+    return [_level(row, live.get(row.name)) for row in rows]
+
+
+def bottlenecks(numbers: Measured) -> Iterator[Finding]:
+    """Yield the processor that limits each flow, unless the reason of its queues explains that."""
+    for topology, reading in numbers:
+        if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
+            processor = next(item for item in topology.processors if item.name == limit.processor)
+            text = f"{processor.network}/{processor.name} limits the flow: {limit.reason}"
+            yield findings.about(processor, text, limit.advice)
+
+
+def _live(numbers: Measured) -> Mapping[str, PlugLive]:
+    """Return the rates of each queue by name."""
+    found: dict[str, PlugLive] = {}
+    for topology, reading in numbers:
+        found |= {
+            plug.queue: reading.overlay.plugs[plug.name] for plug in with_queue(topology.plugs)
+        }
+        found |= {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
+    return found
+
+
+def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
+    moving = live is not None and bool(live.in_rate or live.out_rate or live.depth)
+    if live is None or not moving:
+        return QueueRates(
+            row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
+            reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+        )  # fmt: skip
+    return QueueRates(
+        row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
+        in_rate=live.in_rate, out_rate=live.out_rate,
+        trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
+        seconds=(live.fills_in or live.drains_in) if live.depth else None, limit=live.limit,
+        reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+    )  # fmt: skip

@@ -1,0 +1,94 @@
+"""The numbers that the calls of a processor returned or emitted, as charts."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime, timedelta
+
+from flowctl import decoding
+from flowctl.errors import StateDenied
+from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
+from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.portable.formats.unset_marks import without_marks
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+
+_CALLS = 2000
+"""Maximum number of results, and of emitted values, that are read."""
+_CHARTS = 12
+"""Maximum number of charts."""
+
+
+def charts(
+    control: Control, kind: str, address: str, *, minutes: float = RECENT, points: int = POINTS
+) -> dict[str, Chart]:
+    """Return charts of the numbers that a processor or socket returned or emitted, by name.
+
+    An object has a chart for each of its keys with a number. Other kinds have none, and neither do
+    accounts that may not read results.
+    """
+    if kind == "socket":
+        socket = sockets.find(control, address)
+        network, name, only = socket.network, socket.processor, socket.name
+    elif kind == "processor":
+        processor = processors.find(control, address)
+        network, name, only = processor.network, processor.name, ""
+    else:
+        return {}
+    end = control.clock.now()
+    found: dict[str, dict[str, list[TimedValue]]] = {}
+    for at, verb, called, value in _values(
+        control, network, name, end - timedelta(minutes=minutes)
+    ):
+        if only in ("", called) and called.startswith(f"{name}."):
+            for key, number in _numbers(value):
+                series = found.setdefault(key, {}).setdefault(
+                    f"{verb} by {called.partition('.')[2]}", []
+                )
+                series.append(TimedValue(at.timestamp(), number))
+    return {key: _chart(key, found[key], end, points) for key in sorted(found)[:_CHARTS]}
+
+
+def _values(
+    control: Control, network: str, processor: str, since: datetime
+) -> Iterator[tuple[datetime, str, str, object]]:
+    """Yield the time, the way, the socket and the value of the latest results and emitted data."""
+    with suppress(StateDenied):
+        results = control.store.traffic.calls.short_results(network, processor, since, _CALLS)
+        for at, socket, body in results:
+            yield at, "returned", socket, _decode(body)
+        for at, note in control.store.events.emitted(network, processor, since, _CALLS):
+            if isinstance(event := _decode(note.encode()), dict):
+                yield at, "emitted", str(event.get("socket")), event.get("data")
+
+
+def _decode(body: bytes) -> object:
+    return (
+        json.loads(without_marks(body))
+        if body and decoding.depth(body) <= decoding.MAX_DEPTH
+        else None
+    )
+
+
+def _chart(name: str, found: dict[str, list[TimedValue]], end: datetime, points: int) -> Chart:
+    """Return a chart from the first value until now; each is valid until the next."""
+    first = min(value.at for values in found.values() for value in values)
+    begin = min(datetime.fromtimestamp(first, end.tzinfo), end - timedelta(seconds=1))
+    steps = Steps(begin.timestamp(), end.timestamp(), points)
+    series = tuple(Series(title, resample(sorted(found[title]), steps)) for title in sorted(found))
+    return Chart(name=name, unit=Unit.NUMBER, begin=begin, end=end, series=series, is_value=True)
+
+
+def _numbers(value: object) -> Iterator[tuple[str, float]]:
+    """Yield the numbers in a value, by key; `value` for a number alone.
+
+    >>> list(_numbers(2)), list(_numbers({"a": 1.5, "b": "x", "c": True}))
+    ([('value', 2.0)], [('a', 1.5)])
+    """
+    values = value.items() if isinstance(value, dict) else [("value", value)]
+    for key, item in values:
+        if isinstance(item, int | float) and not isinstance(item, bool) and abs(item) < 1e300:
+            yield key, float(item)

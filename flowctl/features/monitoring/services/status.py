@@ -1,0 +1,67 @@
+"""The summary of `flowctl status`: totals, and the findings as problems and notes."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from flowctl.features.monitoring.services import checks
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.waits import Wait
+from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import CallStatus
+from flowctl.services.cluster import locks
+from flowctl.services.control import Control
+from flowctl.services.waits import blocked_messages, waits
+from flowctl.text.formatting import harmless
+
+
+class Status(Struct, frozen=True, kw_only=True):
+    """The summary of the cluster, or of one network."""
+
+    leader: Lease | None
+    agents: tuple[Agent, ...]
+    processors: tuple[Processor, ...]
+    workers: int
+    ready: int | None
+    """Waiting messages in queues of sockets and plugs; None if the broker does not respond."""
+    delayed: int | None = None
+    """Those of them that wait for a delay or a retry."""
+    waits: tuple[Wait, ...] = ()
+    """The held calls, values in joins and delayed messages of each socket."""
+    dead: int | None
+    failed: int
+    """Calls on record that failed."""
+    problems: tuple[str, ...]
+    """The findings that make the cluster unhealthy, each with its remedy."""
+    notes: tuple[str, ...] = ()
+    """The other findings."""
+    has_stuck_joins: bool = False
+    """Whether values wait in joins that their runs cannot complete."""
+    needs_attention: bool = False
+    """Whether a note reports a failure, a critical alert or an incomplete join."""
+
+
+def read(control: Control, network: str = "") -> Status:
+    """Return the summary of a network, or of all."""
+    seen = checks.observe(control, network)
+    found, rows = checks.run(seen), seen.queues
+    dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))
+    failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
+    notes = [finding for finding in found if not finding.is_problem]
+    return Status(
+        leader=seen.leader,
+        agents=tuple(seen.agents),
+        processors=tuple(locks.with_locks(control, seen.processors)),
+        workers=len(seen.workers),
+        ready=None if rows is None else sum(row.total for row in rows) - dead,
+        delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
+        waits=tuple(waits.list_waits(control, seen.network)),
+        dead=None if rows is None else dead,
+        failed=control.store.traffic.calls.count(failed),
+        # They may contain errors of users' code.
+        problems=tuple(harmless(finding.sentence) for finding in found if finding.is_problem),
+        notes=tuple(harmless(finding.sentence) for finding in notes),
+        has_stuck_joins=any(finding.check == "joins" and finding.is_failure for finding in found),
+        needs_attention=any(finding.is_failure or finding.check == "joins" for finding in notes),
+    )

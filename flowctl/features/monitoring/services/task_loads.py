@@ -1,0 +1,158 @@
+"""The load of each task, for `top` and the cockpit: the numbers of its card, with percentiles and ages."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+
+from flowctl.features.monitoring.rules.live import SILENT, STALLED, ProcessorLive
+from flowctl.features.monitoring.services.card_numbers import CardMeter
+from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
+from flowctl.features.monitoring.services.metrics import SampleCache
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster import queue_ages
+from flowctl.model.cluster.charts import Traffic, percentiles
+from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
+from flowctl.model.networks.flow import Socket, Topology
+from flowctl.model.networks.naming import with_queue
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import TaskLoad
+from flowctl.portable.celery.names import OTHER_TASKS
+from flowctl.services.control import Control
+from flowctl.services.networks import networks
+from flowctl.services.object_names import scope
+
+RECENT = timedelta(minutes=5)
+"""The period of failures and percentiles."""
+_LONG_AGO = timedelta(hours=1)
+_DEEPEST = 20
+"""Queues of a network whose samples are read back to `_LONG_AGO`; the others have a lower bound of their age."""
+_BOTTLENECK = "bottleneck"
+_TROUBLES: tuple[Callable[[TaskLoad], float | None], ...] = (
+    lambda task: task.failures,
+    lambda task: task.waiting,
+    lambda task: task.oldest_seconds,
+    lambda task: task.dead,
+)
+
+
+class TaskMeter:
+    """Measures tasks repeatedly; what it has read is kept between readings."""
+
+    def __init__(self) -> None:
+        self._cards: dict[str, CardMeter] = defaultdict(CardMeter)
+        self._samples = SampleCache()
+
+    def measure(self, control: Control, network: str = "") -> list[TaskLoad]:
+        """Return the tasks of a network, or of all, those that cause trouble first."""
+        chosen = scope(control, network)
+        names = [item.name for item in control.store.flows.networks() if chosen in ("", item.name)]
+        topologies = (networks.topology(control, name) for name in names)
+        tasks = [task for found in topologies for task in self._tasks(control, found)]
+        return by_urgency([task for task in tasks if not _is_unused_default(task)])
+
+    def _tasks(self, control: Control, topology: Topology) -> Iterator[TaskLoad]:
+        now, network = control.clock.now(), topology.network.name
+        reading = self._cards[network].measure(control, topology)
+        readers = {socket.queue: socket.name for socket in topology.sockets}
+        readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
+        traffic: dict[str, Traffic] = defaultdict(Traffic)
+        for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
+            traffic[readers[sample.object]].add(sample.traffic or Traffic())
+        found = _oldest_arrivals(control, _backlogs(topology, reading))
+        arrivals = group_by(found, lambda queue: readers[queue])
+        concurrency = {item.name: item.spec.concurrency for item in topology.processors}
+        for socket in topology.sockets:
+            numbers, recent = reading.overlay.sockets[socket.name], traffic[socket.name]
+            queued = [found[queue] for queue in arrivals.get(socket.name, ())]
+            held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
+            oldest = min([*queued, *held], default=None)
+            waiting = numbers.waiting + sum(wait.count for wait in numbers.waits)
+            is_failing = _is_failing(control, socket, numbers, recent)
+            p50, p95 = percentiles(recent.durations, (50, 95))
+            yield TaskLoad(
+                network=network, name=socket.name, verdict=_verdict(numbers, is_failing),
+                concurrency=concurrency[socket.processor], rate=numbers.rate,
+                failures=recent.failed, dead=numbers.dead_letters, p50=p50, p95=p95,
+                waiting=waiting if reading.broker else None, oldest_seconds=_age(oldest, now),
+                is_older=bool(oldest and oldest.is_earlier), share=numbers.utilisation,
+                paused=socket.paused,
+            )  # fmt: skip
+
+
+def _is_unused_default(task: TaskLoad) -> bool:
+    """Return whether a socket only stands ready for the tasks that an application does not declare."""
+    is_used = task.rate or task.waiting or task.failures or task.dead or task.p50 or task.paused
+    return task.name.endswith(f".{OTHER_TASKS}") and not is_used
+
+
+def _age(arrival: Arrival | None, now: datetime) -> float | None:
+    return max(0.0, (now - arrival.at).total_seconds()) if arrival else None
+
+
+def _backlogs(topology: Topology, reading: Reading) -> dict[str, int]:
+    """Return the depths of the queues in which messages wait."""
+    queues = {socket.queue: reading.sockets[socket.name] for socket in topology.sockets}
+    queues |= {plug.queue: reading.overlay.plugs[plug.name] for plug in with_queue(topology.plugs)}
+    return {name: queue.depth or 0 for name, queue in queues.items() if queue.has_backlog}
+
+
+def _oldest_arrivals(control: Control, depths: Mapping[str, int]) -> dict[str, Arrival]:
+    found = _read_arrivals(control, [*depths], RECENT)
+    older = [queue for queue, arrival in found.items() if arrival.is_earlier]
+    deepest = sorted(older, key=lambda queue: -depths[queue])[:_DEEPEST]
+    return found | _read_arrivals(control, deepest, _LONG_AGO)
+
+
+def _read_arrivals(control: Control, queues: Sequence[str], span: timedelta) -> dict[str, Arrival]:
+    since = control.clock.now() - span
+    samples = control.store.scheduling.samples_of("queue", queues, queue_ages.METRICS, since)
+    by_queue = group_by(samples, lambda sample: sample.object)
+    return {queue: found for queue, own in by_queue.items() if (found := oldest_arrival(own))}
+
+
+def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent: Traffic) -> bool:
+    """Return whether a task has failures that `status` reports; a retried call is none any more."""
+    if numbers.failures or numbers.dead_letters:
+        return True
+    failed = CallFilter(
+        network=socket.network, socket=socket.name, status=(CallStatus.FAILED,), most=1,
+        since=control.clock.now() - timedelta(minutes=1),
+    )  # fmt: skip
+    return bool(recent.failed and control.store.traffic.calls.count(failed))
+
+
+def _verdict(numbers: ProcessorLive, is_failing: bool) -> str:
+    """Return the verdict on a task, or the status of its processor if that does not run."""
+    is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
+    verdicts = (
+        ("closed", numbers.closed),
+        (numbers.status, is_halted),
+        ("limited", numbers.is_rate_limited),
+        (_BOTTLENECK, numbers.limiting),
+        ("failing", is_failing),
+        ("waiting", numbers.waiting or numbers.waits),
+        ("active", numbers.rate or numbers.utilisation),
+        ("ready", numbers.rate is None),
+    )
+    return next((verdict for verdict, applies in verdicts if applies), "idle")
+
+
+def by_urgency(tasks: Sequence[TaskLoad]) -> list[TaskLoad]:
+    """Return bottlenecks first, then tasks with troubles, then the others by their share of the time.
+
+    The worst task of each kind of trouble precedes the second worst of any, so that many tasks with
+    one trouble hide none with another.
+    """
+    places = [len(tasks)] * len(tasks)
+    for measure in _TROUBLES:
+        affected = [(-value, n) for n, task in enumerate(tasks) if (value := measure(task))]
+        for place, (_, n) in enumerate(sorted(affected)):
+            places[n] = min(places[n], place)
+
+    def urgency(n: int) -> tuple[bool, int, int, float]:
+        task = tasks[n]
+        return task.verdict != _BOTTLENECK, places[n], -task.failures, -(task.share or 0.0)
+
+    return [tasks[n] for n in sorted(range(len(tasks)), key=urgency)]

@@ -1,0 +1,187 @@
+"""The findings that concern one processor, for `flowctl why`; the most important first.
+
+To those of `checks`, it adds what is too slow or too detailed for a whole cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from flowctl.features.monitoring.rules import stalls
+from flowctl.features.monitoring.services import checks, queue_rates
+from flowctl.features.monitoring.services.checks import Observation
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL
+from flowctl.model.networks.embedding import copies_of
+from flowctl.model.networks.flow import Processor
+from flowctl.model.states import CallStatus, DeploymentStatus
+from flowctl.planning import findings
+from flowctl.planning.extension_findings import EXTENSIONS
+from flowctl.planning.health import progress
+from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
+from flowctl.services.control import Control
+from flowctl.services.networks import edited_files
+from flowctl.services.waits import blocked_messages, waits
+from flowctl.text.formatting import first_of, plural
+
+_UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
+
+
+def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
+    """Return a processor and the findings that concern it, the likeliest cause first.
+
+    If it stands for a network, these are the findings of all its copies.
+    """
+    recorded = processors.find(control, address)
+    seen = checks.observe(control, recorded.network)
+    numbers = queue_rates.measure(control, seen.network) if seen.queues is not None else ()
+    general = [*checks.run(seen), *queue_rates.bottlenecks(numbers)]
+    every = locks.with_locks(control, seen.processors)
+    processor = next((item for item in every if item.id == recorded.id), recorded)
+    if not processor.spec.network:
+        return processor, _explain(seen, general, processor)
+    found = [finding for finding in general if finding.kind == "network"]
+    for copy in copies_of(every, processor):
+        own = _explain(seen, general, copy)
+        found += [replace(finding, text=f"{copy.name}: {finding.text}") for finding in own]
+    return processor, found
+
+
+def _explain(seen: Observation, general: Sequence[Finding], processor: Processor) -> list[Finding]:
+    control = seen.control
+    own = [finding for finding in general if finding.processor == processor.name]
+    stall = [finding for finding in own if finding.check == findings.PROGRESS]
+    found = [
+        *findings.requests(processor),
+        *findings.paused_sockets(processor),
+        *_causes(seen, general, processor),
+        *stall,
+        *_ending(control, processor),
+        *_errors(control, processor),
+        *_code(control, processor),
+        *_long_calls(seen, processor, stall),
+        *_waiting_reasons(seen, processor),
+        *own,
+    ]
+    if not any(finding.kind == "call" for finding in found):
+        found += _earlier_failures(control, processor)
+    if all(finding.severity is Severity.OK for finding in found):
+        text = f"{progress(processor).sentence}, as requested"
+        found.insert(0, findings.about(processor, text, severity=Severity.OK))
+    return checks.distinct([*found, *_lock(processor)])
+
+
+def _causes(
+    seen: Observation, general: Sequence[Finding], processor: Processor
+) -> Iterator[Finding]:
+    """Yield the problems of servers and of its agents; of all daemons if it is not in its desired state."""
+    yield from seen.servers
+    state = findings.undesired_state(processor)
+    deployments = fleet.deployments(seen.control, processor.network, processor.name)
+    agents = {deployment.agent for deployment in deployments}
+    for finding in general:
+        is_own = finding.kind == "agent" and finding.name in agents
+        is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
+        if is_own or (state and (is_of_host or finding.check in ("scheduler", "agents"))):
+            yield finding
+    yield from extensions.find_problems(seen.control, seen.leader, [processor])
+    if state:
+        yield state
+
+
+def _long_calls(
+    seen: Observation, processor: Processor, stall: Sequence[Finding]
+) -> Iterator[Finding]:
+    """Yield where the oldest long call of each task is, unless the stall names it."""
+    agents = {agent.name for agent in seen.agents if agent.status in stalls.REPORTING}
+    workers = [w for w in seen.workers if w.processor == processor.name and w.agent in agents]
+    now = seen.control.clock.now()
+    oldest = {call.socket: call for call in reversed(stalls.long_calls(workers))}
+    for call in sorted(oldest.values(), key=lambda call: call.since):
+        is_named = any(call.id[: stalls.SHORT_ID] in finding.text for finding in stall)
+        if not is_named and (now - call.since).total_seconds() >= LONG_CALL:
+            yield findings.about(processor, stalls.describe(call, now), severity=Severity.OK)
+
+
+def _lock(processor: Processor) -> Iterator[Finding]:
+    if lock := processor.lock:
+        text = f"{lock.object} is {lock.sentence}; others cannot change it"
+        address = f"{lock.network}/{lock.name}" if lock.name else lock.network
+        yield findings.about(processor, text, f"flowctl unlock {lock.kind} {address}")
+
+
+def _ending(control: Control, processor: Processor) -> Iterator[Finding]:
+    if calls := running_calls.of_ending_workers(control, [processor]):
+        yield findings.about(processor, f"{processor.name} {calls}")
+
+
+def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
+    """Yield the errors of a processor, its deployments and workers that its state does not contain."""
+    state, error = progress(processor), processor.error
+    if error and (state.done or not state.has_error):
+        yield findings.about(processor, error, f"flowctl show processor {processor.name}")
+    for deployment in fleet.deployments(control, processor.network, processor.name):
+        if deployment.status is DeploymentStatus.ERROR and deployment.reason.strip() not in error:
+            yield findings.failed_deployment(deployment)
+    for worker in fleet.workers(control, processor.network, processor.name):
+        if worker.reason and worker.reason.strip() not in error:
+            text = f"worker {worker.name} is {worker.status}: {worker.reason}"
+            is_blocked = worker.reason.startswith(BLOCKED_LOOP)
+            yield findings.about(processor, text, _UNBLOCK if is_blocked else "")
+
+
+def _code(control: Control, processor: Processor) -> Iterator[Finding]:
+    """Yield how the code that runs differs from the code on its hosts."""
+    restart = f"flowctl restart {processor.name}"
+    code = edited_files.find_edited(control, processor.network, [processor.spec])
+    for paths in code.files.values():
+        yield findings.about(processor, f"{first_of(paths)} changed since it was loaded", restart)
+    for warning in code.warnings():
+        yield findings.about(processor, warning)
+    workers = fleet.workers(control, processor.network, processor.name)
+    commits = {worker.short_commit: worker.agent for worker in workers if worker.commit}
+    if len(commits) > 1:
+        shown = [f"{commit} on {agent}" for commit, agent in sorted(commits.items())]
+        kind = "images" if processor.spec.container.image else "commits"
+        text = f"its workers run different {kind}: {first_of(shown)}"
+        yield findings.about(processor, text, restart)
+
+
+def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Finding]:
+    """Yield all waiting messages of a processor, with a remedy where more concurrency would help."""
+    name = processor.name
+    rows = [
+        row for row in seen.queues or () if row.role in ("socket", "plug") and row.reader == name
+    ]
+    for row in rows:
+        if row.delayed:
+            text = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
+            yield findings.about_queue(row.name, name, text, f"flowctl queue peek {row.name}")
+    for wait in waits.list_waits(seen.control, processor.network, name):
+        if wait.oldest_at:  # not only timers
+            text = wait.sentence(seen.control.clock.now())
+            remedy = f"flowctl show wait {wait.name}"
+            yield findings.about(processor, text, remedy, severity=Severity.NOTICE)
+    busy = sum(worker.busy for worker in fleet.workers(seen.control, processor.network, name))
+    are_running = sum(row.unacked or 0 for row in rows) <= busy
+    rows = [row for row in rows if (row.ready if are_running else row.due)]
+    limit = blocked_messages.rate_limit(processor)
+    if limit and rows:
+        yield limit
+    step = processor.spec.calls_per_executor
+    remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
+    for row in rows:
+        waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
+        yield waiting if findings.PAUSED in row.reason else replace(waiting, remedy=remedy)
+
+
+def _earlier_failures(control: Control, processor: Processor) -> Iterator[Finding]:
+    failed = CallFilter(
+        network=processor.network, processor=processor.name, status=(CallStatus.FAILED,), limit=1
+    )
+    newest, total = control.store.traffic.calls.page(failed)
+    if newest:
+        yield findings.failed_calls(newest[0], total)

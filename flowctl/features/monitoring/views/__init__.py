@@ -1,0 +1,1 @@
+"""The views of monitoring in the cockpit."""

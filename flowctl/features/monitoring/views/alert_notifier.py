@@ -1,0 +1,88 @@
+"""Count problems and active alerts, and report new alerts, in any view."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from flowctl.errors import FlowError
+from flowctl.features.alerts.services import alerts
+from flowctl.features.monitoring.services import checks
+from flowctl.model.cluster.alerts import Alert
+from flowctl.model.summaries import Overview
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.tui.commands.rights import denied_actions
+from flowctl.tui.core.screen_protocols import PartScreen
+
+PERIOD = 5.0
+"""Seconds between two reads."""
+_REST, _LONGEST_REST = 400, 60.0
+"""The checks pause for a multiple of their duration, up to some seconds, so that large networks cost little."""
+
+
+class AlertNotifier:
+    """Reads the problems and the active alerts periodically."""
+
+    def __init__(self, screen: PartScreen) -> None:
+        self._screen = screen
+        self._known: frozenset[str] | None = None
+        self._next = self._next_check = 0.0
+        self._problems: int | None = None
+        self._network, self._is_reading = "", False
+        self.count = 0
+
+    def problems(self) -> int | None:
+        """Return the number of problems that the overview lists; None before the first read."""
+        if isinstance(shown := self._screen.view.reading.value, Overview):
+            self._problems = shown.failures
+        return self._problems
+
+    def tick(self, *, at_once: bool = False) -> None:
+        """Read again if it is time, or `at_once`."""
+        screen = self._screen
+        now = screen.cockpit.clock.monotonic()
+        if at_once or screen.network != self._network:
+            self._next = 0.0
+        if now >= self._next and not self._is_reading:
+            if not self._next or self._problems is None:
+                self._next_check = 0.0
+            self._next, self._is_reading, self._network = now + PERIOD, True, screen.network
+            network = None if screen.view.word == "overview" else screen.network
+            screen.threads.submit(partial(self._look, network), self._fail)
+
+    def forget(self) -> None:
+        """Discard what was read of the former cluster."""
+        self._known, self._next, self.count, self._problems = None, 0.0, 0, None
+        self._is_reading, self._screen.cockpit.denied = False, frozenset()
+
+    def _look(self, network: str | None, control: Control) -> None:
+        """Read the active alerts, and the problems of a network unless the view has them."""
+        active, began = alerts.list_alerts(control), control.clock.monotonic()
+        is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
+        self._screen.call_later(self._take, active, denied_actions(control))
+        if network is not None and is_due:
+            found = checks.run(checks.observe(control, network, may_write=False))
+            self._problems = sum(finding.is_failure for finding in found)
+            rest = _REST * (control.clock.monotonic() - began)
+            self._next_check = began + min(rest, _LONGEST_REST)
+            self._screen.call_later(self._screen.repaint_bars)
+        self._is_reading = False
+
+    def _fail(self, _error: FlowError) -> None:
+        self._is_reading, self._problems = False, None
+
+    def _take(self, found: Sequence[Alert], denied: frozenset[str]) -> None:
+        """Report alerts that are new since the last read; the first read reports none."""
+        self._screen.cockpit.denied = denied
+        names = {alert.name: alert for alert in found}
+        fresh = [
+            names[name] for name in names if self._known is not None and name not in self._known
+        ]
+        self._known, self.count = frozenset(names), len(names)
+        if fresh:
+            more = f" (and {len(fresh) - 1} more)" if len(fresh) > 1 else ""
+            self._screen.show_message(f"alert: {fresh[0].sentence}{more}; :alerts", Tone.BAD)
+            if self._screen.cockpit.alert_bell:
+                self._screen.app.bell()
+        self._screen.repaint_bars()

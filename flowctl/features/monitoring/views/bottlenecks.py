@@ -1,0 +1,30 @@
+"""The action that shows the bottleneck of a network in its graph."""
+
+from __future__ import annotations
+
+from flowctl.features.monitoring.services import flow_graphs
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.services.networks import networks
+from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+
+
+def show_bottleneck(navigation: Navigation) -> None:
+    """Open the graph of the selected object's network at the processor that limits it."""
+    screen = navigation.screen
+    target = screen.view.target()
+    if target is None:
+        return
+    network = target.name if target.kind == "network" else target.network
+
+    def find(control: Control) -> None:
+        limit = flow_graphs.measure(control, networks.topology(control, network)).limit
+        if limit is None:
+            screen.report(f"no bottleneck in {network}: all processors keep up", Tone.GOOD)
+            return
+        place = ViewPlace("graph", Target("network", network), limit.processor)
+        screen.call_later(navigation.go, place)
+
+    screen.threads.submit(find, lambda error: screen.report(error.message, Tone.BAD))

@@ -1,0 +1,206 @@
+"""Base class of views that fill the screen with charts. One is selected, and it can be pinned to a page."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from textual.geometry import Region
+
+from flowctl.features.monitoring.text import stats
+from flowctl.model.cluster.charts import CHARTS
+from flowctl.model.networks.pages import Pin
+from flowctl.render.basics.boxes import centered
+from flowctl.render.basics.lines import Line, Span, line
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.services.networks import pages
+from flowctl.services.operations import Danger
+from flowctl.text.formatting import plural
+from flowctl.tui.core.actions import Action, Effect, Group, command, on
+from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.panels import Chooser
+
+_MOST = 30
+"""The maximum number of visible charts."""
+_FIRST_PAGE = "main"
+
+
+class ChartGrid(Dashboard):
+    """Charts in rows that scroll. A subclass reads them, and passes them to `show_charts`."""
+
+    scopes = frozenset({"dashboard", "panel", "grid"})
+    empty = "No metrics yet. The scheduler records them while it runs."
+
+    def __init__(self, place: ViewPlace, minutes: float, *others: Tile) -> None:
+        super().__init__(place)
+        self.charts: Sequence[stats.Titled] = ()
+        self.cursor = self.first = 0
+        """The selected chart, and the first visible one."""
+        self.visible_count = 1
+        self._columns = 1
+        self._set_minutes(minutes)
+        self._cells, self._sheets, self._others = list[Tile](), list[Sheet](), others
+        self._add_cells(1)
+
+    def _add_cells(self, total: int) -> None:
+        """Create tiles when they are needed: mounting them is most of the time that a view takes to open."""
+        if new := range(len(self._cells), total):
+            self._sheets += [Sheet(partial(self._content, n)) for n in new]
+            self._cells += [Tile(str(n), self._sheets[n]) for n in new]
+            self.set_tiles(*self._cells, *self._others)
+
+    def paint_frame(self) -> None:
+        """Bring the tiles, the layout and the frames up to date."""
+        super().paint_frame()
+        self._add_cells(min(len(self.charts), self.visible_count))
+
+    def _set_minutes(self, minutes: float) -> None:
+        self.minutes, self.period = minutes, 5.0 if minutes <= 60 else 30.0
+
+    def show_charts(self, charts: Sequence[stats.Titled]) -> None:
+        """Show these charts; only those that changed are drawn again."""
+        before, self.charts = self.charts, charts
+        self.select(self.cursor)
+        for number, sheet in enumerate(self._sheets, self.first):
+            if not charts or before[number : number + 1] != charts[number : number + 1]:
+                sheet.draw()
+
+    def _content(self, cell: int, width: int, height: int) -> list[Line]:
+        if self.first + cell >= len(self.charts):
+            return centered(self.empty if self.reading.at else "", width, height, Tone.DIM)
+        chart = self.charts[self.first + cell].chart
+        return stats.content(chart, width, height, ascii_only=self.main_screen.cockpit.ascii)
+
+    def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
+        """Scroll to the selected chart, and fill the area with those around it."""
+        number = max(1, len(self.charts))
+        self._columns, height = stats.grid(number, area.width, area.height)
+        width, before = self._columns, (self.first, self.visible_count)
+        height, row = max(1, min(height, _MOST // width)), self.cursor // width
+        top = min(
+            max(self.first // width, row - height + 1), row, (number - 1) // width - height + 1
+        )
+        self.first, self.visible_count = max(0, top) * width, min(_MOST, width * height)
+        self.focused_name = str(self.cursor - self.first)
+        left = min(self.visible_count, number - self.first)
+        places = [
+            place
+            for n, strip in enumerate(rows(area, *[1.0] * height))
+            for place in columns(strip, *[1.0] * min(width, left - n * width))
+        ]
+        for cell, (title, chart) in zip(self._cells, self.charts[self.first :], strict=False):
+            cell.title, cell.note = title, [Span(stats.span_text(chart, self.minutes), Tone.DIM)]
+        if (more := number - self.first - left) and left <= len(self._cells):
+            self._cells[left - 1].note = [Span(f"↓ {more} more", Tone.NOTE)]
+        if not self.charts:
+            self._cells[0].title, self._cells[0].note = [Span("charts")], ()
+        if self.first != before[0] or self.visible_count > before[1]:
+            self.call_later(self.scrolled)
+        return dict(zip(self._cells, places, strict=False))
+
+    def scrolled(self) -> None:
+        """Draw the charts that are visible now."""
+        for sheet in self._sheets:
+            sheet.draw()
+
+    def select(self, number: int) -> None:
+        """Select a chart, or the nearest one."""
+        self.cursor = max(0, min(number, len(self.charts) - 1))
+        self.paint_frame()
+        self.main_screen.repaint_bars()
+
+    def focus_tile(self, tile: Tile) -> None:
+        """Select the chart in a tile."""
+        if tile in self._cells:
+            self.select(self.first + self._cells.index(tile))
+
+    def do_next_tile(self, step: int) -> None:
+        """Select the next or the previous chart."""
+        self.select((self.cursor + step) % max(1, len(self.charts)))
+
+    def do_move(self, step: int) -> None:
+        """Select the chart below or above."""
+        self.select(max(self.cursor % self._columns, self.cursor + step * self._columns))
+
+    def do_page(self, part: float) -> None:
+        """Move by a part of the visible rows."""
+        self.do_move(round(part * self.visible_count / self._columns) or (1 if part > 0 else -1))
+
+    def do_edge(self, side: int) -> None:
+        """Select the first or the last chart."""
+        self.select(side * len(self.charts))
+
+    def search(self, text: str) -> None:
+        """Select the first chart whose title contains a text."""
+        found = (n for n, chart in enumerate(self.charts) if text.lower() in chart.text.lower())
+        self.select(next(found, self.cursor) if text else self.cursor)
+
+    def on_mouse_scroll_down(self) -> None:
+        """Select the chart below."""
+        self.do_move(1)
+
+    def on_mouse_scroll_up(self) -> None:
+        """Select the chart above."""
+        self.do_move(-1)
+
+    def do_span(self) -> None:
+        """Select the next time range."""
+        self._set_minutes(stats.SPANS[(stats.SPANS.index(self.minutes) + 1) % len(stats.SPANS)])
+        self.read_again()
+
+    def memory(self) -> dict[str, Any]:
+        """Keep the time range and the selection."""
+        return {**super().memory(), "minutes": self.minutes, "cursor": self.cursor}
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+        super().recall(memory)
+        self._set_minutes(memory.get("minutes", self.minutes))
+        self.cursor = memory.get("cursor", 0)
+
+    # Pages
+
+    def do_pin(self) -> None:
+        """Pin the selected chart to a page."""
+
+    def choose_page(self, network: str, known: pages.Pages, pin: Pin) -> None:
+        """Pin a chart to the page that the user selects or names."""
+
+        def option(page: str) -> tuple[Line, Callable[[], None]]:
+            note = plural(len(known[page]), "chart") if page in known else "new page"
+            act = partial(pages.pin, network=network, page=page, chart=pin)
+            shown = line((page, Tone.NAME), (f"  {note}", Tone.DIM))
+            return shown, lambda: self.change_page("pin", network, page, act)
+
+        def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
+            typed = text.strip() or ("" if known else _FIRST_PAGE)
+            found = [page for page in known if typed.lower() in page.lower()]
+            found.sort(key=lambda page: page != typed)
+            return [*map(option, found if not typed or typed in known else [*found, typed])]
+
+        chooser = Chooser(f"Pin the chart to a page of {network}", options)
+        chooser.foot, chooser.most = "type a name for a new page   Enter pin   Esc close", 6
+        self.main_screen.open_panel(chooser)
+
+    def change_page(
+        self, verb: str, network: str, page: str, act: Callable[[Control], str]
+    ) -> None:
+        """Change a page, with the checks, the confirmation and the undo of all changes."""
+        edit = command("edit network", lambda target, _value: [target.network])
+        effect = Effect(edit, lambda control, _target, _value: act(control), verb, whole=True)
+        danger = Danger.MODERATE if verb == "delete" else Danger.MILD
+        words = f"{verb} the page of charts"
+        action = Action(f"page.{verb}", (), words, Group.CHANGE, danger=danger, effect=effect)
+        self.main_screen.action_runner.start_with(action, [Target("page", page, network)])
+
+
+ACTIONS = (
+    Action("charts.left", ("left",), "previous chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor - 1))),
+    Action("charts.right", ("right",), "next chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor + 1))),
+    Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.LOOK, "grid", handler=on(ChartGrid, lambda view: view.do_span())),
+    Action("charts.pin", ("A",), "pin the chart to a page, which is stored with the network", Group.CHANGE, "grid", frozenset(CHARTS), handler=on(ChartGrid, lambda view: view.do_pin())),
+)  # fmt: skip

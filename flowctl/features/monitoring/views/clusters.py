@@ -1,0 +1,117 @@
+"""All clusters; each is read by separate threads, so one that does not respond does not delay the others."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from textual.message import Message
+
+from flowctl.errors import FlowError
+from flowctl.features.monitoring.services import overview
+from flowctl.features.monitoring.text.clusters import Cluster, clusters
+from flowctl.render.basics.listing import board
+from flowctl.render.basics.tones import Tone
+from flowctl.services.access import contexts
+from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.view_history import ViewPlace
+
+
+class Clusters(ListView):
+    """A row for each context; Enter switches to it."""
+
+    word, also = "clusters", ("contexts",)
+    words = "All clusters: connection, problems, waiting messages"
+    none = "no contexts; `flowctl context add NAME` adds one"
+    kind = "cluster"
+    lasting = False
+
+    class OverviewRead(Message, bubble=False):
+        """The overview of a cluster was read, or failed to be read."""
+
+        def __init__(self, cluster: str, reading: FeedReading) -> None:
+            super().__init__()
+            self.cluster, self.reading = cluster, reading
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._readings: dict[str, FeedReading] = {}
+        self._places: Mapping[str, str] = {}
+        self._pools: list[ThreadPool] = []
+        self._feeds: list[PeriodicReader] = []
+
+    def listen(self) -> None:
+        """Read all clusters instead of the current one."""
+        cockpit = self.main_screen.cockpit
+        try:
+            known = contexts.list_contexts(cockpit.settings)
+        except FlowError as error:
+            self.main_screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
+            return
+        self._places = {context.name: contexts.place(context) for context in known}
+        for name in self._places:
+            self._readings[name] = FeedReading()
+            self._watch(name)
+        self._draw()
+
+    def _watch(self, name: str) -> None:
+        try:
+            threads = self.main_screen.cockpit.threads_of(name)
+        except FlowError as error:
+            self._readings[name] = FeedReading(error=error)
+            return
+        self._pools.append(threads)
+        self._feeds.append(
+            PeriodicReader(threads, overview.read, 2.0, partial(self._deliver_of, name))
+        )
+
+    def _deliver_of(self, name: str, reading: FeedReading) -> None:
+        """Pass a reading to the thread of the screen."""
+        self.post_message(self.OverviewRead(name, reading))
+
+    def on_clusters_overview_read(self, event: OverviewRead) -> None:
+        """Show a new reading; the last known values stay if a cluster is lost."""
+        before, now = self._readings[event.cluster], event.reading
+        kept = now if now.value is not None else FeedReading(before.value, before.at, now.error)
+        self._readings[event.cluster] = kept
+        self._draw()
+
+    def _draw(self) -> None:
+        rows = [
+            Cluster(
+                name,
+                self._places[name],
+                reading.value,
+                reading.error.message if reading.error else "",
+            )
+            for name, reading in self._readings.items()
+        ]
+        now = self.main_screen.now()
+        self.reading = FeedReading(board(clusters(rows, now)), now)
+        self.display_reading()
+
+    def link(self) -> Link:
+        """Always connected: each row shows the state of its own connection."""
+        return Link.CONNECTED
+
+    def read_again(self) -> None:
+        """Read all of them now."""
+        for feed in self._feeds:
+            feed.refresh()
+
+    def on_unmount(self) -> None:
+        """Stop reading, without waiting for responses."""
+        for feed in self._feeds:
+            feed.stop()
+        for threads in self._pools:
+            threads.shutdown()
+
+    def command(self) -> str:
+        """Return the listing as a command."""
+        return "flowctl context ls"
+
+    def do_enter(self) -> None:
+        """Switch to the selected cluster."""
+        if self.grid.row is not None:
+            self.main_screen.navigation.move(self.grid.row.name)

@@ -1,0 +1,28 @@
+"""The list of networks with their health."""
+
+from __future__ import annotations
+
+from flowctl.features.monitoring.services import flows
+from flowctl.features.monitoring.text.network_health import flows as flows_view
+from flowctl.render.basics.listing import Board, board
+from flowctl.services.control import Control
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+
+
+class Networks(ListView):
+    """A row for each network."""
+
+    word, also = "networks", ("flows", "fl")
+    words = "All networks: processors, waiting messages, problems"
+    key = "2"
+    kind = "network"
+
+    def reader(self) -> Read:
+        """Read the networks with their health."""
+        chosen = self.main_screen.network
+
+        def read(control: Control) -> Board:
+            return board(flows_view(flows.list_flows(control, chosen), control.clock.now()))
+
+        return read

@@ -1,0 +1,48 @@
+"""The list of hosts with their resources; Enter opens the workers of a host."""
+
+from __future__ import annotations
+
+from flowctl.features.monitoring.services import hosts
+from flowctl.features.monitoring.text.hosts import hosts as hosts_view
+from flowctl.model.states import GONE
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Board, board
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+
+
+class HostsView(ListView):
+    """A row for each host."""
+
+    word, also = "hosts", ("agents", "nodes", "top")
+    words = "Hosts: CPU, memory, disk, and slots of each agent"
+    none = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
+    key = "6"
+    kind = "agent"
+    period = 2.0
+
+    def reader(self) -> Read:
+        """Read the hosts with their recent metrics."""
+        return _read
+
+    def heading(self) -> list[Span]:
+        """Show the number of hosts and used slots."""
+        found = super().heading()
+        rows = [row.document for row in self.grid.board.rows]
+        if rows:
+            found[0] = Span(plural(len(rows), "host"), Tone.STRONG)
+            rows = [row for row in rows if row["status"] not in GONE]
+            given, slots = (sum(int(row[key]) for row in rows) for key in ("given", "slots"))
+            found.append(Span(f"  {given} of {plural(slots, 'slot')} in use", Tone.DIM))
+        return found
+
+    def command(self) -> str:
+        """Return the listing as a command."""
+        return "flowctl ls agents"
+
+
+def _read(control: Control) -> Board:
+    return board(hosts_view(hosts.list_hosts(control), control.clock.now()))

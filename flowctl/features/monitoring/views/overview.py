@@ -1,0 +1,309 @@
+"""The overview of the cluster as a dashboard; each line links to its object."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from textual.geometry import Region
+
+from flowctl.features.monitoring.services import metrics, overview
+from flowctl.features.monitoring.text import overview as panels
+from flowctl.features.monitoring.views.bottlenecks import show_bottleneck
+from flowctl.features.monitoring.views.outline import Outline
+from flowctl.model.cluster.charts import Chart
+from flowctl.model.states import AgentStatus
+from flowctl.model.summaries import Overview
+from flowctl.render.basics import charts
+from flowctl.render.basics.boxes import centered
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import plural
+from flowctl.tui.commands.navigation import LIMITED, Navigation
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.dashboard import Dashboard, Tile, columns, rows
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.tile_reads import TileFeed
+from flowctl.tui.core.view import moves
+from flowctl.tui.core.view_history import ViewPlace
+
+_START = "getting started"
+_GRID = ("throughput", "networks", "queues", "hosts")
+_CHARTS = {"networks": "concurrency", "queues": "waiting", "hosts": "usage"}
+"""The chart below each list."""
+_LEAST_GRID = (76, 8)
+"""The least columns and rows for four panels; in less room, they are tabs."""
+
+
+class OverviewView(Dashboard):
+    """Problems, throughput, networks, queues and hosts."""
+
+    word, also = "overview", ("pulse",)
+    words = "Overview: problems and causes, load, queues, hosts"
+    key = "1"
+    scopes = frozenset({"object", "pick", "outline", "dashboard"})
+    period = 2.0
+    lasting = True
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            *moves("outline", Group.MOVE, "first item", "last item"),
+            Action("outline.next-fault", ("n",), "next problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(1))),
+            Action("outline.last-fault", ("N",), "previous problem", Group.MOVE, "outline", handler=on(OverviewView, lambda view: view.do_fault(-1))),
+            Action("outline.limit", ("b",), "bottleneck: show what limits the network", Group.LOOK, "outline", LIMITED, handler=on(Navigation, show_bottleneck)),
+        )  # fmt: skip
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self.outlines = {
+            name: Outline(partial(self._items, name), partial(self._below, name))
+            for name in (_START, "problems", *_GRID)
+        }
+        self.set_tiles(*(Tile(*item) for item in self.outlines.items()))
+        self._charts = TileFeed(self._read_charts, self._draw, every=3)
+        self._searched = self._host = ""
+        self._shown: tuple[Overview | None, bool] = None, False
+        """The data without its times, and whether it is stale."""
+
+    @property
+    def outline(self) -> Outline:
+        """The list that has the focus."""
+        return self.outlines[self.focused_tile.name]
+
+    # Reading
+
+    def reader(self) -> Read:
+        """Read the overview of the selected network, or of all."""
+        network = self.main_screen.network
+        return lambda control: overview.read(control, network)
+
+    def _read_charts(self) -> Read:
+        network, host = self.main_screen.network, self._host
+
+        def read(control: Control) -> dict[str, Chart]:
+            found = metrics.charts(control, "network" if network else "cluster", network)
+            return found | (metrics.charts(control, "agent", host) if host else {})
+
+        return read
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the panels."""
+        before, self._shown = self._shown, (replace(value, at=None, leader=None), stale)
+        self.pace(has_changed=before != self._shown, at_rest=2 * type(self).period)
+        if before != self._shown:
+            self._draw()
+        if not stale:
+            self._poll(ticks=1)
+
+    def _draw(self) -> None:
+        if self.reading.value is not None:
+            for outline in self.outlines.values():
+                outline.update(stale=self._shown[1])
+            self.lay_out()
+            self._entitle(self.reading.value)
+            if not self.focused_name:
+                self.do_edge(-1)
+            self.draw_frames()
+
+    def _poll(self, ticks: int = 0) -> None:
+        """Read the charts, with that of the selected host; without a scheduler, no samples are added."""
+        seen: Overview = self.reading.value
+        item, agents = self.outlines["hosts"].item, seen.agents if self._shows_hosts else ()
+        host = item.name if item else next((agent.name for agent in agents), "")
+        if host != self._host:
+            self._host = host
+            self._charts.expire()
+        self._charts.poll(self, seen.leader and seen.at, ticks=ticks)
+
+    def on_scrollable_moved(self) -> None:
+        """Show the chart of another host."""
+        if self.reading.value is not None:
+            self._poll()
+
+    # Panels
+
+    def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
+        """Give the problems the rows that they need, and the other panels the rest."""
+        seen: Overview | None = self.reading.value
+        upper = [_START, "problems"] if seen and not seen.flows else ["problems"]
+        most = max(3, area.height // 3, min(area.height - 12, 12))
+        sizes = [min(most, 2 + self.outlines[name].rows_needed(area.width - 4)) for name in upper]
+        *tops, rest = rows(area, *sizes, 1.0)
+        names = [name for name in _GRID if name != "hosts" or self._shows_hosts]
+        if rest.height < 3:
+            tops, parts = [area] * len(upper), [area] * len(names)
+        elif rest.width < _LEAST_GRID[0] or rest.height < _LEAST_GRID[1]:
+            parts = [rest] * len(names)
+        else:
+            first, second = rows(rest, 1.0, 1.0)
+            parts = [*columns(first, 1.0, 1.0), *columns(second, *[1.0] * (len(names) - 2))]
+        return dict(zip(map(self.tile, (*upper, *names)), (*tops, *parts), strict=True))
+
+    @property
+    def _shows_hosts(self) -> bool:
+        return "hosts" in self.main_screen.cockpit.views
+
+    def _items(self, name: str, width: int) -> list[panels.Item]:
+        seen: Overview | None = self.reading.value
+        found: Iterable[panels.Item] = ()
+        if seen is None:
+            return []
+        if name == _START:
+            found = panels.first_steps(self.key_of("view.graph"), self.key_of("draft.add", "graph"))
+        elif name == "problems":
+            staged = ((item.target.address, item.text) for item in self.main_screen.stage.all())
+            found = [*panels.problems(seen, self.key_of("queue.requeue")), *panels.staged(staged)]
+        elif name == "networks":
+            found = panels.networks(seen.flows, width)
+        elif name == "queues":
+            found = panels.queues(seen, width)
+        elif name == "hosts":
+            found = panels.hosts(seen.agents, seen.cpu, width)
+        return panels.matching(found, self._searched)
+
+    def _below(self, name: str, width: int, height: int) -> list[Line]:
+        found: Mapping[str, Chart] = self._charts.value or {}
+        plain = self.main_screen.cockpit.ascii
+        if name != "throughput":
+            chart = found.get(_CHARTS.get(name, ""))
+            return panels.chart_below(chart, width, height, ascii_only=plain)
+        if "calls" in found:
+            shown = [found["calls"], found["duration"]][: 1 + (height >= 16)]
+            return charts.stack(shown, width, height, ascii_only=plain)
+        why = self._charts.error.message if self._charts.error else "the scheduler records it"
+        return centered(f"no data yet; {why}", width, height) if self._charts.is_known else []
+
+    def _entitle(self, seen: Overview) -> None:
+        failures, notices = seen.failures, len(seen.findings) - seen.failures
+        state = plural(failures, "problem") if failures else "no problems"
+        problems = self.tile("problems")
+        problems.title = [Span(state, Tone.BAD if failures else Tone.GOOD)]
+        problems.title += [Span(f", {plural(notices, 'notice')}", Tone.WARN)] * bool(notices)
+        problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)] * bool(self._searched)
+        key = self.key_of("look.open") if seen.findings else ""
+        problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] * bool(key)
+        self.tile("networks").title = [Span(plural(len(seen.flows), "network"))]
+        running = sum(flow.running_concurrency for flow in seen.flows)
+        up = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
+        notes = {
+            "networks": f"concurrency {running} of {sum(flow.concurrency for flow in seen.flows)}",
+            "queues": plural(sum(queue.total for queue in seen.queues), "message")
+            * bool(seen.queues),
+            "hosts": f"{up} of {len(seen.agents)} up",
+        }
+        if len(seen.agents) > 1 and "usage" in (self._charts.value or ()):
+            notes["hosts"] += f" · chart of {self._host}"
+        for name, note in notes.items():
+            self.tile(name).note = [Span(note, Tone.DIM)]
+
+    def on_resize(self) -> None:
+        """Draw for the new size; the first data may come before there is one."""
+        self._draw()
+
+    def staged_changed(self) -> None:
+        """Show staged changes."""
+        self._draw()
+
+    def target(self) -> Target | None:
+        """Return the object under the cursor."""
+        item = self.outline.item
+        if item is None or not item.kind:
+            return None
+        return Target(item.kind, item.name, item.network, item.document)
+
+    def command(self) -> str:
+        """Return the same as a command."""
+        network = self.main_screen.network
+        return line("flowctl", "status", *(["-n", network] if network else []))
+
+    def memory(self) -> dict[str, Any]:
+        """Keep the cursors."""
+        return {**super().memory(), "keys": {name: o.key for name, o in self.outlines.items()}}
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Put the cursors back."""
+        super().recall(memory)
+        for name, key in memory.get("keys", {}).items():
+            self.outlines[name].remembered = key
+
+    # Keys
+
+    def tiles_changed(self) -> None:
+        """Show the cursor only in the focused list."""
+        for outline in self.outlines.values():
+            outline.set_active(active=outline is self.outline)
+
+    def _links(self) -> list[tuple[Tile, int, panels.Item]]:
+        """Return the links of all lists, each with its number in its list."""
+        return [
+            (tile, number, item)
+            for tile in self.places
+            for number, item in enumerate(self.outlines[tile.name].links)
+        ]
+
+    def _go(self, tile: Tile, number: int) -> None:
+        self.focus_tile(tile)
+        self.outline.move(number - self.outline.at)
+
+    def _links_from_cursor(self, step: int) -> tuple[list[Any], list[Any]]:
+        """Return the links after the cursor in a direction, and those up to it."""
+        order, links = [*self.places], self._links()[::step]
+        here = order.index(self.focused_tile) * step, self.outline.at * step
+        passed = sum((order.index(tile) * step, n * step) <= here for tile, n, _ in links)
+        return links[passed:], links[:passed]
+
+    def do_move(self, step: int) -> None:
+        """Move the cursor; at the end of a list, to the next one."""
+        for tile, number, _ in self._links_from_cursor(step)[0][:1]:
+            self._go(tile, number)
+
+    def do_edge(self, side: int) -> None:
+        """Go to the first or the last link of all lists."""
+        for tile, number, _ in self._links()[::-side][:1]:
+            self._go(tile, number)
+
+    def do_fault(self, step: int) -> None:
+        """Go to the next or previous problem."""
+        ahead, behind = self._links_from_cursor(step)
+        for tile, number, item in (*ahead, *behind):
+            if item.is_fault:
+                self._go(tile, number)
+                return
+        self.main_screen.show_message("no problems found", Tone.GOOD)
+
+    def search_start(self) -> str:
+        """Go on with the filter as it is."""
+        return self._searched
+
+    def search(self, text: str) -> None:
+        """Show only matching lines."""
+        self._searched = text
+        self._draw()
+        if self.outline.item is None:
+            self.do_edge(-1)
+        self.main_screen.repaint_bars()
+
+    def clear(self) -> bool:
+        """Show all lines again, or else all panels."""
+        if not self._searched:
+            return super().clear()
+        self.search("")
+        return True
+
+    def do_enter(self) -> None:
+        """Open the cause of a problem, or else the object or the view of the line."""
+        item, screen, name = self.outline.item, self.main_screen, self.focused_tile.name
+        view = item.view if item else "calls" if name == "throughput" else ""
+        if screen.stage or not (view or (item and item.processor)):
+            super().do_enter()
+        elif item and item.processor:
+            place = ViewPlace("graph", Target("network", item.network), item.processor)
+            screen.navigation.go(place, inside=True)
+        else:
+            screen.navigation.go(ViewPlace(view if view in screen.cockpit.views else "networks"))

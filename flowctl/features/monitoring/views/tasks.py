@@ -1,0 +1,72 @@
+"""The table of tasks with their figures, those that cause trouble first."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from flowctl.features.monitoring.pages.task_loads import TaskTable
+from flowctl.portable.celery.names import OTHER_TASKS
+from flowctl.render.basics.listing import Board, Row, board
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+
+_LONG_NAME = 24
+"""Cells above which a name is cut on a screen of 80 columns."""
+
+
+def shared_beginning(names: Sequence[str]) -> str:
+    """Return the processor and module that all names of tasks begin with, if some are long.
+
+    >>> shared_beginning(["celery.shop-tasks-send_sms", "celery.shop-tasks-send_mail", "celery.other-tasks"])
+    'celery.shop-tasks-'
+    >>> shared_beginning(["tasks.price", "tasks.bill"])
+    ''
+    """
+    own = [name for name in names if not name.endswith(f".{OTHER_TASKS}")]
+    if len(own) < 2 or max(map(len, own)) <= _LONG_NAME:
+        return ""
+    beginnings = [own[0][: found.end()] for found in re.finditer(r"[.-]", own[0])]
+    shared = [text for text in beginnings if all(name.startswith(text) for name in own)]
+    return shared[-1] if shared else ""
+
+
+def _with_short_names(whole: Board) -> Board:
+    """Return the table without the shared beginning of the names, so that their ends stay readable."""
+    beginning = shared_beginning([row.name for row in whole.rows])
+    rows = [
+        replace(row, cells=(row.cells[0].removeprefix(beginning), *row.cells[1:]))
+        for row in whole.rows
+    ]
+    return replace(whole, rows=tuple(rows))
+
+
+class Tasks(ListView):
+    """A row for each task; its keys are those of its socket."""
+
+    word, also = "tasks", ()
+    words = "Tasks: rate, failures, durations, waiting calls, share of the time"
+    kind = "task"
+    shell = "top tasks"
+    period = 2.0
+
+    def reader(self) -> Read:
+        """Read the tasks with their figures."""
+        table = TaskTable(self.selection().network)
+        return lambda control: _with_short_names(board(table.read(control)))
+
+    def row_target(self, row: Row) -> Target:
+        """Return the socket of a task."""
+        return Target("socket", row.name, row.network, row.document)
+
+    def do_open(self, word: str) -> None:
+        """Open a view about the selected task; of the failures, only its own."""
+        target = self.target()
+        if word == "errors" and target:
+            place = ViewPlace(word, Target("network", target.network), target.name)
+            self.main_screen.navigation.go(place, inside=True)
+        else:
+            super().do_open(word)

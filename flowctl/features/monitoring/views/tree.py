@@ -1,0 +1,230 @@
+"""Collapsible trees of networks and of the upstream objects of an object."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from flowctl.features.monitoring.services import trees
+from flowctl.features.monitoring.text.trees import CollapsedRows, Forest, forest, visible
+from flowctl.model.summaries import TreeItem
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.listing import Row
+from flowctl.render.basics.tones import Tone
+from flowctl.services.control import Control
+from flowctl.text.formatting import count, plural
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view import opens
+from flowctl.tui.widgets.grid import Grid
+
+_GROWS = frozenset(trees.KINDS)
+_USED = _GROWS - {"network"}
+Grow = Callable[[Control], list[TreeItem]]
+
+
+def _fold_actions(word: str) -> tuple[Action, ...]:
+    return (
+        Action(f"{word}.right", ("right",), "expand, then go to the first child", Group.MOVE, word, handler=on(Tree, lambda view: view.do_unfold())),
+        Action(f"{word}.left", ("left",), "collapse, then go to the parent", Group.MOVE, word, handler=on(Tree, lambda view: view.do_fold())),
+        Action(f"{word}.in", ("}",), "expand one more level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(1))),
+        Action(f"{word}.out", ("{",), "collapse one level", Group.MOVE, word, handler=on(Tree, lambda view: view.do_level(-1))),
+    )  # fmt: skip
+
+
+class CollapsibleGrid(Grid):
+    """Rows that can be collapsed."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.forest = Forest()
+        self.levels = 0
+        """The number of expanded levels; 0 until the user changes it."""
+        self.notices: dict[str, bool] = {}
+        """Key of a row to whether the user expanded or collapsed it."""
+
+    @property
+    def folds(self) -> CollapsedRows:
+        """The current state of the tree."""
+        return CollapsedRows(self.levels or self.forest.levels, self.notices)
+
+    def arrange_rows(self) -> tuple[Row, ...]:
+        """Return the visible rows."""
+        return visible(self.forest, self.folds, self.filter, self.order, faults=self.faults)
+
+
+class Tree(ListView):
+    """Networks, processors, sockets, plugs, workers and agents below each other."""
+
+    word, also = "tree", ("xray",)
+    words = "Object tree: processors, sockets, plugs, workers"
+    takes = True
+    title = "tree of"
+    signs = (
+        ("▾ ▸", "expanded, collapsed"),
+        ("→ ←", "plug to another socket, plug from another socket"),
+        ("CONC. 2/4", "concurrency: 2 of 4 running; for an agent, its slots"),
+        ("BUSY", "part of the concurrency in use; for a host, CPU"),
+        ("DEPTH", "messages waiting or in progress"),
+        ("IN, OUT", "messages per second received, processed"),
+    )
+    grid: CollapsibleGrid
+    kind = "object"
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.tree", ("x",), "tree: its parts and workers", Group.LOOK, "object",
+                   _GROWS, handler=opens("tree")),
+            *_fold_actions("tree"),
+        )  # fmt: skip
+
+    def make_grid(self) -> Grid:
+        """Return rows that can be collapsed."""
+        return CollapsibleGrid()
+
+    # Reading
+
+    def grow(self) -> Grow:
+        """Return the function that reads the trees."""
+        about, network = self.place.about, self.main_screen.network
+        if about is None:
+            return lambda control: trees.network_tree(control, network)
+        return lambda control: trees.of(control, about.kind, about.address)
+
+    def reader(self) -> Read:
+        """Read the trees."""
+        grow = self.grow()
+        return lambda control: forest(grow(control))
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the rows with staged changes."""
+        self.grid.forest = value
+        processors = (row for row in value.board.rows if row.document["kind"] == "processor")
+        self.main_screen.stage.reconcile(self.row_target(row) for row in processors)
+        super().show(value.board, stale=stale)
+
+    def staged_changed(self) -> None:
+        """Show staged changes in the rows."""
+        self.grid.chips = {}
+        for row in self.grid.rows if self.main_screen.stage else ():
+            target = self.row_target(row)
+            staged = (
+                self.main_screen.stage.of(target.address) if target.kind == "processor" else None
+            )
+            if staged is not None:
+                self.grid.chips = {**self.grid.chips, row.key: ("concurrency", staged.text)}
+        self.grid.draw()
+
+    def row_target(self, row: Row) -> Target:
+        """Return the object of a row."""
+        return Target(str(row.document["kind"]), row.name, row.network, row.document)
+
+    def heading(self) -> list[Span]:
+        """Show the object, the number of rows and the filters."""
+        grid, about = self.grid, self.place.about
+        total = len(grid.board.rows)
+        found = [
+            Span(f"{self.title} {about.kind} {about.address}" if about else self.word, Tone.STRONG)
+        ]
+        found.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
+        if grid.filter.text:
+            found += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
+        if grid.faults:
+            found.append(Span("  problems only", Tone.WARN))
+        if grid.marks:
+            found += [Span("  "), Span(f" {count(len(grid.marks))} marked ", Tone.CHIP)]
+        return found
+
+    def command(self) -> str:
+        """Return the same as a command."""
+        about = self.place.about
+        if about is None:
+            return line(
+                "flowctl", "tree", *([self.main_screen.network] if self.main_screen.network else [])
+            )
+        return line("flowctl", "tree", f"{about.kind}/{about.address}")
+
+    def memory(self) -> dict[str, Any]:
+        """Keep which rows are collapsed."""
+        return {
+            **super().memory(),
+            "levels": self.grid.levels,
+            "overrides": dict(self.grid.notices),
+        }
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore the state."""
+        super().recall(memory)
+        self.grid.levels, self.grid.notices = (
+            memory.get("levels", 0),
+            dict(memory.get("overrides", {})),
+        )
+
+    # Expand and collapse
+
+    def do_unfold(self) -> None:
+        """Expand the row; if it is expanded, go to its first child."""
+        row = self.grid.row
+        if row is None:
+            return
+        below = self.grid.rows[self.grid.at + 1 : self.grid.at + 2]
+        if below and below[0].key.startswith(row.key):
+            self.grid.move(1)
+        else:
+            self._set_open(row.key, opened=True)
+
+    def do_fold(self) -> None:
+        """Collapse the row; if it is collapsed, go to its parent."""
+        row = self.grid.row
+        if row is None:
+            return
+        below = self.grid.rows[self.grid.at + 1 : self.grid.at + 2]
+        if below and below[0].key.startswith(row.key) and not self.grid.filter.text:
+            self._set_open(row.key, opened=False)
+            return
+        above = [n for n in range(self.grid.at) if row.key.startswith(self.grid.rows[n].key)]
+        if above:
+            self.grid.move(above[-1] - self.grid.at)
+
+    def _set_open(self, key: str, *, opened: bool) -> None:
+        self.grid.notices[key] = opened
+        self.grid.apply_filter()
+
+    def do_level(self, step: int) -> None:
+        """Expand or collapse a whole level."""
+        levels = self.grid.folds.levels + step
+        self.grid.levels, self.grid.notices = max(1, min(levels, self.grid.forest.deepest)), {}
+        self.grid.apply_filter()
+        self.main_screen.repaint_bars()
+
+
+class Users(Tree):
+    """The upstream objects of an object; for a host, its processors."""
+
+    word, also = "users", ("used-by",)
+    words = "Upstream sockets and plugs of an object"
+    title = "upstream of"
+    needs = True
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            Action("look.users", ("u",), "used by: its upstream sockets and plugs", Group.LOOK, "object",
+                   _USED, handler=opens("users")),
+            *_fold_actions("users"),
+        )  # fmt: skip
+
+    def grow(self) -> Grow:
+        """Return the function that reads the upstream tree."""
+        about = self.place.about
+        assert about is not None
+        return lambda control: trees.upstream_tree(control, about.kind, about.address)
+
+    def command(self) -> str:
+        """Return the same as a command."""
+        return f"{super().command()} --users"

@@ -1,0 +1,1 @@
+"""Incident reports: what a colleague needs to find the cause of a problem."""

@@ -1,0 +1,5 @@
+"""What the jobs of the leading scheduler share: cached networks, and snapshots of the fleet and the queues."""
+
+from flowctl.lazy_modules import load_on_first_use
+
+load_on_first_use(__name__)

@@ -1,0 +1,137 @@
+"""Finds the queues that need no frequent checks: the empty ones of processors that have no calls.
+
+A message in such a queue goes to a worker at once, or starts one if the processor is idle. Either changes the
+record of that worker. Until then the queues stay empty, unless an operator or an outage interferes. So they
+are checked in turns, and a host may have thousands of them at little cost.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
+
+from flowctl.broker.base import Depth
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.cluster.placement import Fleet
+from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.states import AgentStatus, WorkerStatus
+from flowctl.services.leader.flow_cache import CachedFlows
+
+Key = tuple[str, str]
+"""Network and name of a processor."""
+Beats = dict[Key, list[datetime]]
+"""The last heartbeats of the workers of each processor without calls."""
+
+ROUNDS = 24
+"""Checks within which each quiet queue has its turn."""
+LEAST = 50
+"""Quiet queues that are included in each check anyway."""
+
+
+class Turns:
+    """Selects a part of many names for each check, those first that have waited longest."""
+
+    def __init__(self) -> None:
+        self._waiting: list[str] = []
+
+    def take(self, names: frozenset[str]) -> list[str]:
+        """Return the names whose turn it is."""
+        waiting = [name for name in self._waiting if name in names]
+        waiting += sorted(names.difference(waiting))
+        count = max(LEAST, -(-len(names) // ROUNDS))
+        self._waiting = waiting[count:] + waiting[:count]
+        return waiting[:count]
+
+
+class QuietQueues:
+    """The depths of all queues. One thread measures; others may read `names`."""
+
+    def __init__(self) -> None:
+        self.names: frozenset[str] = frozenset()
+        """The queues that were quiet at the last measurement."""
+        self._depths: Mapping[str, Depth] = {}
+        self._beats: Beats = {}
+        self._revision = -1
+        self._turns = Turns()
+
+    def measure(
+        self,
+        model: CachedFlows,
+        fleet: Fleet,
+        read_depths: Callable[[Sequence[str]], Mapping[str, Depth]],
+    ) -> Mapping[str, Depth]:
+        """Return the depths of all queues that exist; `fleet` must have been read before.
+
+        Raises:
+            BrokerUnavailable: from `read_depths`; the next measurement includes all queues.
+        """
+        beats, owners = _beats_without_calls(fleet), model.owners
+        unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
+        if fleet.revision != self._revision:  # a running worker may have stopped consuming
+            unchanged -= awake(fleet.workers)
+        quiet = frozenset(name for name in self.names if owners.get(name) in unchanged)
+        due = self._turns.take(quiet)
+        skipped = quiet.difference(due)
+        try:
+            depths = dict(read_depths([name for name in owners if name not in skipped]))
+            if not all(_is_quiet(name, depths.get(name)) for name in due):
+                depths |= read_depths(sorted(skipped))  # the cause may concern others as well
+            else:
+                depths |= {name: self._depths[name] for name in skipped}
+        except BaseException:
+            self.names = frozenset()
+            raise
+        self._depths, self._beats, self._revision = depths, beats, fleet.revision
+        self.names = frozenset(
+            name
+            for name, depth in depths.items()
+            if owners[name] in beats and _is_quiet(name, depth)
+        )
+        return depths
+
+
+def is_idle(worker: Worker) -> bool:
+    """Return whether a worker has no process, and its agent starts one for the next message."""
+    return not worker.pid and worker.status is WorkerStatus.RUNNING
+
+
+def awake(workers: Iterable[Worker]) -> set[Key]:
+    """Return the processors with a worker that is not idle."""
+    return {(worker.network, worker.processor) for worker in workers if not is_idle(worker)}
+
+
+def _beats_without_calls(fleet: Fleet) -> Beats:
+    running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
+    others = {(item.network, item.processor) for item in fleet.workers if not _is_free(item)}
+    delaying = {(item.network, item.name) for item in fleet.processors if _delays_calls(item)}
+    others |= delaying & awake(fleet.workers)
+    others |= {(item.network, item.name) for item in fleet.processors if item.closed}
+    beats: Beats = defaultdict(list)
+    for worker in fleet.workers:
+        if (key := (worker.network, worker.processor)) not in others and worker.agent in running:
+            beats[key].append(worker.heartbeat_at)
+    return dict(beats)
+
+
+def _is_free(worker: Worker) -> bool:
+    """Return whether a worker would run the next message at once."""
+    is_serving = worker.status is WorkerStatus.RUNNING and worker.executors > 0
+    return is_idle(worker) or (is_serving and not worker.busy and not worker.reason)
+
+
+def _delays_calls(processor: Processor) -> bool:
+    """Return whether messages may wait although a worker is free."""
+    spec = processor.spec
+    if spec.rate or spec.type is ProcessorType.APPROVAL:
+        return True
+    return any(socket.rate or socket.has_partitions for socket in spec.sockets)
+
+
+def _is_quiet(name: str, depth: Depth | None) -> bool:
+    """Return whether a queue exists, is empty, and has a consumer if it needs one."""
+    if depth is None or depth.waiting or depth.unacked:
+        return False
+    return depth.consumers > 0 or name.endswith(DEAD)

@@ -1,0 +1,35 @@
+"""Reads the events in which workers report their commits."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flowctl.model.calls.call_events import BATCH, Mark
+from flowctl.model.calls.calls import Event
+from flowctl.services.control import Control
+
+PAGE = 100
+"""Events read at once; each contains all calls of a commit."""
+LONGEST = 1.0
+"""Seconds for which one run reads events: other tasks wait in the same thread."""
+
+
+def batches_after(
+    control: Control, mark: Mark, network: str = ""
+) -> Iterator[tuple[Mark, Event | None]]:
+    """Yield the commits after a position, each with its own, for `LONGEST` seconds at most.
+
+    If no further ones exist, the last item is the position to continue from, without an event.
+    """
+    clock, events = control.clock, control.store.events
+    mark = events.relocate(mark)
+    newest, until = events.mark(), clock.monotonic() + LONGEST
+    while newest > mark:
+        found = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
+        yield from found
+        mark = found[-1][0] if found else mark
+        if len(found) < PAGE:
+            break
+        if clock.monotonic() >= until:
+            return
+    yield max(mark, newest), None

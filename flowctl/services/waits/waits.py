@@ -1,0 +1,256 @@
+"""Who waits for what: held calls, values in joins and delayed messages, by socket and for single calls."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from itertools import islice
+
+from msgspec import structs
+
+from flowctl.errors import NotFound, StateDenied
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import Canvas, Path, place_id
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery
+from flowctl.model.calls.values import NULL
+from flowctl.model.calls.waits import (
+    FOR_A_TURN,
+    JOIN,
+    PARTITIONED,
+    PAUSE,
+    REASONS,
+    Wait,
+    WaitGroup,
+    held_text,
+)
+from flowctl.model.networks.flow import JoinMode, Plug, Socket
+from flowctl.model.networks.naming import with_queue
+from flowctl.model.states import CallStatus, Desired
+from flowctl.planning.findings import PAUSED
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets as socket_records
+from flowctl.services.object_names import scope
+from flowctl.services.queues import stored_calls
+from flowctl.services.waits import joins
+from flowctl.text.formatting import age, clock_time, one_line
+
+GROUPS = 5
+"""Partitions or joins of each wait in a listing."""
+_MOST_EXPLAINED = 200
+"""Calls of a trace whose held messages, timers and joins are read."""
+DELAYED = "delayed until"
+
+
+def list_waits(
+    control: Control, network: str = "", processor: str = "", *, groups: int = GROUPS
+) -> list[Wait]:
+    """Return what waits in a network, or in all, by socket and reason."""
+    flows, chosen = control.store.flows, scope(control, network)
+    found = of_sockets(
+        control, flows.sockets(chosen, processor), flows.plugs(chosen), groups=groups
+    )
+    return _with_pauses(control, found)
+
+
+def pause_of(control: Control, queue: str) -> str:
+    """Return a sentence if the socket with this queue, or its processor, is paused."""
+    network, _, socket = queue.partition(".")
+    with suppress(NotFound, StateDenied):
+        processor = control.store.flows.processor(socket.partition(".")[0], network)
+        if socket in processor.paused_sockets:
+            return f"{socket} {PAUSED}"
+        if processor.requested_status is Desired.PAUSED:
+            return f"{processor.name} {PAUSED}"
+    return ""
+
+
+def _with_pauses(control: Control, found: Sequence[Wait]) -> list[Wait]:
+    """Return waits in which all calls that would have their turn at a paused socket wait for the pause."""
+    merged = defaultdict[tuple[str, str], list[Wait]](list)
+    for wait in found:
+        queue = f"{wait.network}.{wait.socket}"
+        is_paused = wait.reason in FOR_A_TURN and pause_of(control, queue)
+        merged[queue, PAUSE if is_paused else wait.reason].append(wait)
+    return [_as_pause(some) if key[1] == PAUSE else some[0] for key, some in merged.items()]
+
+
+def _as_pause(found: Sequence[Wait]) -> Wait:
+    groups: dict[str, WaitGroup] = {}
+    for group in (group for wait in found for group in wait.groups):
+        if other := groups.get(group.name):
+            oldest = min(group.oldest_at, other.oldest_at)
+            groups[group.name] = WaitGroup(group.name, group.count + other.count, oldest)
+        else:
+            groups[group.name] = group
+    return structs.replace(
+        found[0],
+        reason=PAUSE,
+        count=sum(wait.count for wait in found),
+        oldest_at=min((wait.oldest_at for wait in found if wait.oldest_at), default=None),
+        groups=tuple(sorted(groups.values(), key=lambda group: -group.count)),
+        is_estimate=any(wait.is_estimate for wait in found),
+    )
+
+
+def of_sockets(
+    control: Control, sockets: Sequence[Socket], plugs: Iterable[Plug], *, groups: int = GROUPS
+) -> list[Wait]:
+    """Return what waits at sockets, and on the plugs to them; with `groups` 0 no partitions."""
+    known = {socket.queue: socket for socket in sockets}
+    targets = {plug.queue: f"{plug.network}.{plug.spec.target}" for plug in with_queue(plugs)}
+    places = known | {queue: known[name] for queue, name in targets.items() if name in known}
+    latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
+    found: dict[tuple[str, str], Wait] = {}
+    for place, reason, count, oldest, due in control.store.traffic.waits.totals(
+        known, places, latest
+    ):
+        socket = places[place]
+        if other := found.get((socket.queue, reason)):
+            count, oldest = count + other.count, oldest or other.oldest_at
+            due = min(filter(None, (due, other.due_at)), default=None)
+        found[socket.queue, reason] = Wait(
+            network=socket.network, socket=socket.name, reason=reason, count=count,
+            oldest_at=oldest, due_at=due,
+        )  # fmt: skip
+    order = sorted(found, key=lambda key: (key[0], [*REASONS].index(key[1])))
+    return [_with_groups(control, known[key[0]], found[key], groups) for key in order]
+
+
+def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
+    if wait.reason == JOIN:
+        return _with_joins(control, socket, wait, most or 1)
+    if most and wait.reason in PARTITIONED:
+        with suppress(StateDenied):  # payloads are hidden
+            found, is_estimate = control.store.traffic.waits.partitions(
+                socket.queue, wait.reason, wait.count, most
+            )
+            if any(group.name for group in found):
+                return structs.replace(wait, groups=tuple(found), is_estimate=is_estimate)
+    return wait
+
+
+def _with_joins(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
+    traffic = control.store.traffic
+    keys = traffic.waits.oldest_joins(socket.queue, most)
+    rows = joins.with_keys(control, socket, keys)
+    if not rows:  # only gathers
+        oldest = traffic.joins.gatherings(socket=socket.queue, limit=1)
+        return structs.replace(wait, oldest_at=oldest[0].oldest_at if oldest else None)
+    return structs.replace(
+        wait,
+        oldest_at=rows[0].oldest_at,
+        due_at=rows[0].times_out_at,
+        missing=tuple(dict.fromkeys(name for row in rows for name in row.missing)),
+        groups=tuple(
+            WaitGroup(row.key, sum(row.waiting.values()), row.oldest_at)
+            for row in rows
+            if row.oldest_at and row.key not in keys  # the value of a field
+        ),
+    )
+
+
+def find(control: Control, name: str, *, groups: int) -> Wait:
+    """Return a wait by `SOCKET@REASON`, or the largest of a socket.
+
+    Raises:
+        NotFound: there is no such socket, or nothing waits there for this reason.
+    """
+    address, _, reason = name.partition("@")
+    socket = socket_records.find(control, address)
+    found = of_sockets(control, [socket], control.store.flows.plugs(socket.network), groups=groups)
+    if reason not in FOR_A_TURN:
+        found = _with_pauses(control, found)
+    if not (chosen := [wait for wait in found if reason in ("", wait.reason)]):
+        raise NotFound("wait", name, message=f"nothing waits at {name}", remedy="flowctl ls waits")
+    return max(chosen, key=lambda wait: wait.count)
+
+
+def held_calls(control: Control, query: HeldQuery) -> list[HeldCall]:
+    """Return as many held calls as are explained at once; none to accounts that only call."""
+    with suppress(StateDenied):
+        return stored_calls.held_calls(control, query, limit=_MOST_EXPLAINED)
+    return []
+
+
+def call_of_held(held: HeldCall) -> Call:
+    """Return a held call as a queued one."""
+    network, _, socket = held.socket.partition(".")
+    return call_of(
+        held.message, network=network, socket=socket, status=CallStatus.QUEUED,
+        worker="", agent="", outputs=0,
+    )  # fmt: skip
+
+
+def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
+    """Return what each of these calls waits for in the database, or the pause that keeps it queued."""
+    statuses = (CallStatus.QUEUED, CallStatus.RETRYING, CallStatus.WAITING)
+    waiting = {call.id: call for call in calls if call.status in statuses}
+    if not (ids := list(waiting)[:_MOST_EXPLAINED]):
+        return {}
+    store, now = control.store, control.clock.now()
+    pause = cache(partial(pause_of, control))
+    found: dict[str, str] = {
+        held.message.id: held_text(held, now, pause(held.socket))
+        for held in held_calls(control, HeldQuery(ids=ids))
+    }
+    with suppress(StateDenied):  # an account that may only call
+        for call_id, due_at in store.timers.due_times(ids).items():
+            found.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
+        found |= _explain_values(control, ids)
+    for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
+        if text := pause(f"{call.network}.{call.socket}"):
+            found.setdefault(call.id, text)
+    return found
+
+
+def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
+    store, now, found = control.store, control.clock.now(), {}
+    for call_id, place, key in store.traffic.waits.joins_of(ids):
+        network, _, name = place.partition(".")
+        socket = store.flows.socket(name, network)
+        for row in joins.with_keys(control, socket, [key]):
+            text = f"waits for {' and '.join(row.missing) or 'a value'}"
+            if row.key != key:
+                text += f" with {socket.spec.join.field} {one_line(row.key, 40)}"
+            if row.times_out_at:
+                text += f"; timeout {age(row.times_out_at, now)}"
+            found[call_id] = text
+    return found
+
+
+def with_held(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Add the held calls and the queued steps of their runs to calls; most of these have no record."""
+    known = {call.id: call for call in calls}
+    for run_id in dict.fromkeys(call.run_id for call in calls):
+        for held in held_calls(control, HeldQuery(run_id=run_id)):
+            known.setdefault(held.message.id, call_of_held(held))
+    with suppress(StateDenied):
+        unrecorded = (step for step in _sent_steps(control, calls) if step.id not in known)
+        known |= {step.id: step for step in islice(unrecorded, _MOST_EXPLAINED)}
+    return list(known.values())
+
+
+def _sent_steps(control: Control, calls: Sequence[Call]) -> Iterator[Call]:
+    """Yield, as queued calls, the steps for whose results the canvases among these calls wait."""
+    traffic, statuses = control.store.traffic, (CallStatus.WAITING, CallStatus.FAILED)
+    roots = [call for call in calls if call.status in statuses and call.outputs]
+    if not (canvases := traffic.canvases.find([call.id for call in roots]) if roots else []):
+        return
+    present = cache(control.store.renaming.history().present)
+    steps = traffic.canvases.steps(canvases)
+    for canvas in canvases:
+        for step in steps[canvas.id]:
+            if step.path is not None:
+                yield _queued_step(canvas, step.path, present(step.queue))
+
+
+def _queued_step(canvas: Canvas, path: Path, queue: str) -> Call:
+    message = canvas.message(path[:-1]).child(place_id(canvas.id, path), NULL)
+    network, _, socket = queue.partition(".")
+    return call_of(
+        message, network=network, socket=socket, status=CallStatus.QUEUED,
+        worker="", agent="", outputs=0,
+    )  # fmt: skip

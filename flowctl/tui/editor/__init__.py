@@ -1,1 +1,0 @@
-"""The editors of networks and processors, and trial runs of drafts."""

@@ -1,1 +1,0 @@
-"""The graph of a network on the screen, with or without a draft."""

@@ -1,0 +1,40 @@
+"""The registry of the features that have work for the scheduler, which also runs without them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from importlib.util import find_spec
+
+from flowctl.services.control import Control
+from flowctl.services.leader.leader_jobs import FeatureJobs
+from flowctl.services.leader.snapshot import SnapshotReader
+
+_HAS_MONITORING = find_spec("flowctl.features.monitoring") is not None
+if _HAS_MONITORING:
+    from flowctl.features.monitoring.jobs import leader, otlp
+
+
+def adaptors_of(variables: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the adaptors of events that these environment variables request."""
+    return tuple(otlp.adaptors(variables)) if _HAS_MONITORING else ()
+
+
+class Features:
+    """The jobs of all features in one term."""
+
+    def __init__(self, control: Control, snapshots: SnapshotReader, term: int) -> None:
+        self._features: list[FeatureJobs] = []
+        if _HAS_MONITORING:
+            self._features.append(leader.start(control, snapshots, term))
+
+    def run(self, job: str, now: datetime) -> int:
+        """Run the jobs of this name, and return how much they have done."""
+        return sum(
+            feature.by_name[job](now) for feature in self._features if job in feature.by_name
+        )
+
+    def finish(self, seconds: float) -> None:
+        """Let each feature complete its begun work, within so many seconds."""
+        for feature in self._features:
+            feature.finish(seconds)

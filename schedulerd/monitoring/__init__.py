@@ -1,1 +1,0 @@
-"""Measurements, alerts, export of events, and retention."""

@@ -1,0 +1,140 @@
+"""Compares both sides of each rollout, and promotes or withdraws its canary.
+
+The evidence and its position in the events are one value in the row of the rollout. Nothing is kept between
+looks, so the next leader continues without missing a call or counting one twice.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from datetime import datetime
+
+from flowctl.errors import Conflict, FlowError
+from flowctl.model.calls.call_events import Attempt, parse_mark, unpack
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.cluster.evidence import Evidence, evidence_of
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.model.states import CallStatus
+from flowctl.planning.verdict import Action, Decision, RunningCall, decide, observe
+from flowctl.services.control import Control
+from flowctl.services.networks import canaries
+from flowctl.services.records.commit_events import batches_after
+
+log = logging.getLogger(__name__)
+
+INTERVAL = 1.0
+"""Seconds between looks while a rollout is active."""
+_MOST_RUNNING = 200
+"""The oldest running calls that are read of each version."""
+_NOT_LOADED = "its hosts have not loaded it yet"
+
+
+def judge_all(control: Control, term: int | None) -> int:
+    """Look at each active rollout once, and return their number.
+
+    Raises:
+        Conflict: this scheduler no longer leads.
+        FlowError: a look failed; the other rollouts were looked at.
+    """
+    active, failure = control.store.rollouts.active(), None
+    for rollout in active:
+        try:
+            _judge(control, rollout, term)
+        except Conflict:
+            raise
+        except FlowError as error:
+            failure = error
+    if failure:
+        raise failure
+    return len(active)
+
+
+def _judge(control: Control, rollout: Rollout, term: int | None) -> None:
+    rollouts, evidence = control.store.rollouts, evidence_of(rollout.evidence)
+    if rollout.serving_at is None:  # before `observe`, after which the canary gets calls
+        evidence.mark = str(control.store.events.mark())
+        rollouts.note(rollout, term=term, evidence=evidence.text())
+    if failure := rollouts.observe(rollout):
+        decision = Decision(Action.WITHDRAW, failure)
+    elif rollout.serving_at is None:
+        decision = Decision(Action.WAIT, _NOT_LOADED)
+    elif compared := _compare(control, rollout, evidence):
+        decision = compared
+    else:
+        rollouts.note(rollout, term=term, evidence=evidence.text())
+        return
+    _carry_out(control, rollout, evidence, decision, term)
+
+
+def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision | None:
+    """Add the latest calls to the evidence and decide; None if more must be read first."""
+    # First, so that a call which ends meanwhile is among the running or the ended ones.
+    now = control.clock.now()
+    running = list(_running(control, rollout, now))
+    is_complete = False
+    begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
+    for mark, event in batches_after(control, begin, rollout.network):
+        evidence.mark, is_complete = str(mark), event is None
+        if event and event.object in rollout.previous:
+            for attempt in unpack(event.note).attempts:
+                if _counts(attempt, rollout):
+                    observe(evidence, attempt, is_new=attempt.version == rollout.version)
+    decision = decide(evidence, sorted(rollout.previous), running, now.timestamp())
+    return decision if is_complete or decision.action is Action.WITHDRAW else None
+
+
+def _counts(attempt: Attempt, rollout: Rollout) -> bool:
+    """Return whether a version is responsible for an attempt; also if it refused the input before the start."""
+    assert rollout.serving_at is not None
+    is_own = attempt.has_run or attempt.version in (rollout.version, *rollout.previous.values())
+    is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
+    return is_own and is_in_time and not attempt.error.startswith(("interrupted:", "expired:"))
+
+
+def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:
+    """Yield the longest running calls of both sides."""
+
+    def read(version: int, processor: str = "") -> list[Call]:
+        running = CallFilter(
+            network=rollout.network, processor=processor, status=(CallStatus.RUNNING,),
+            version=version, ascending=True, limit=_MOST_RUNNING,
+        )  # fmt: skip
+        return control.store.traffic.calls.page_after(running)[0]
+
+    new = [call for call in read(rollout.version) if _owner(call) in rollout.previous]
+    old = [call for name, version in rollout.previous.items() for call in read(version, name)]
+    for call in (*new, *old):
+        seconds = (now - (call.started_at or now)).total_seconds()
+        yield RunningCall(call.socket, call.version == rollout.version, seconds)
+
+
+def _owner(call: Call) -> str:
+    return call.socket.partition(".")[0]
+
+
+def _carry_out(
+    control: Control, rollout: Rollout, evidence: Evidence, decision: Decision, term: int | None
+) -> None:
+    rollouts, (action, reason) = control.store.rollouts, decision
+    if action is Action.PROMOTE and rollout.state is RolloutState.UNDECIDED:
+        action, reason = Action.WAIT, f"after its time limit it proved {reason}"
+    is_late = action is Action.WAIT and control.clock.now() >= rollout.deadline
+    state = RolloutState.UNDECIDED if is_late else rollout.state
+    if action is not Action.WAIT:  # the row is kept, and read for alerts
+        for socket in evidence.sockets.values():
+            socket.runs.clear()
+    columns = {"evidence": evidence.text(), "reason": reason, "state": state}
+    if any(getattr(rollout, name) != value for name, value in columns.items()):
+        rollouts.note(rollout, term=term, **columns)
+    if action is not Action.WAIT:
+        end = canaries.promote if action is Action.PROMOTE else canaries.withdraw
+        if end(control, rollout, reason, term):
+            log.warning("%s canary %s: %s", action.name.lower(), rollout.name, reason)
+    elif state is not rollout.state:
+        event = Event(
+            id=0, at=control.clock.now(), kind="rollout", object=rollout.name, action=state,
+            note=reason, network=rollout.network,
+        )  # fmt: skip
+        control.store.events.add([event])

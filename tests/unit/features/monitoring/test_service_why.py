@@ -1,0 +1,63 @@
+"""`why` names what holds a processor's messages up, and advises more cpus only where they would help."""
+
+from __future__ import annotations
+
+import threading
+
+import pytest
+
+from flowctl.features.monitoring.services.why import why
+from flowctl.model.networks.flow import SocketSpec, Source, SourceKind
+from flowctl.model.networks.limits import Rate
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from tests import stores
+from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, serve
+
+CODE = Source(kind=SourceKind.CODE, code="def do(x): return x")
+
+
+@pytest.fixture
+def waiting(control: Control) -> Control:
+    """A processor on one cpu, with a message in its queue."""
+    declare(control, source=CODE)
+    serve(control)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    return control
+
+
+def remedies(control: Control) -> dict[str, str]:
+    look(control)
+    return {finding.text: finding.remedy for finding in why(control, "shop/p")[1]}
+
+
+def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:
+    assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
+
+
+def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
+    declare(waiting, source=CODE, rate=Rate(calls=1))
+    found = remedies(waiting)
+    assert found["the rate limit of p allows 1/s"].startswith("raise `rate`")
+    assert not any("scale" in remedy for remedy in found.values())
+    queues.purge(waiting, QUEUE)
+    assert "p is running" in next(iter(remedies(waiting)))
+
+
+def test_the_rate_limit_of_a_socket_is_named_and_scaling_is_not_advised(waiting: Control) -> None:
+    declare(waiting, source=CODE, sockets=(SocketSpec(name="do", task="do", rate=Rate(calls=1)),))
+    found = remedies(waiting)
+    assert found["the rate limit of p.do allows 1/s"].startswith("raise `rate`")
+    assert f"1 message waiting in {QUEUE}: the rate limit of p.do allows 1/s" in found
+    assert not any("scale" in remedy for remedy in found.values())
+
+
+@pytest.mark.parametrize("busy", [0, 1])
+def test_message_of_a_running_call_does_not_count_as_waiting(control: Control, busy: int) -> None:
+    declare(control, source=CODE)
+    serve(control, busy)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    received = threading.Event()
+    control.broker.consume([QUEUE], prefetch=1, on_delivery=lambda _: received.set())
+    assert received.wait(60)
+    assert (f"1 message waiting in {QUEUE}" in remedies(control)) == (not busy)
