@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 import shlex
 from base64 import b64encode
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
@@ -61,6 +63,7 @@ _NOT_RUN = frozenset(
 )
 """Commands and groups that do not end, or act on machines instead of a cluster."""
 _ENDLESS_FLAGS = frozenset({"--follow", "--watch", "--wait"})
+_READERS = 6
 _COMMAND_TIMEOUT = 120.0
 _STREAM_SILENCE = 0.5
 """Seconds without an event after which a stream counts as read."""
@@ -142,7 +145,14 @@ def route_paths(api: Api, names: Names) -> list[str]:
 
 def read_routes(api: Api, token: str, paths: Iterable[str]) -> Places:
     """Return the answers to a token."""
-    return {path: _read_route(api, token, path) for path in paths}
+    return read_all(partial(_read_route, api, token), paths)
+
+
+def read_all(read: Callable[[str], str], places: Iterable[str]) -> Places:
+    """Read places at the same time, because the search for a call that a user cannot see takes seconds."""
+    wanted = list(places)
+    with ThreadPoolExecutor(_READERS) as pool:
+        return dict(zip(wanted, pool.map(read, wanted), strict=True))
 
 
 def _read_route(api: Api, token: str, path: str) -> str:
@@ -189,10 +199,12 @@ def _file_text(file: Path) -> str:
 
 def try_commands(environment: Mapping[str, str], names: Names) -> Places:
     """Return the outputs of all commands, with the objects and flags that each takes."""
-    places = {}
-    for words, command in _commands((), typer.main.get_command(app)):
-        places |= _try_command(environment, " ".join(words), command, names)
-    return places
+    with ThreadPoolExecutor(_READERS) as pool:
+        tries = [
+            pool.submit(_try_command, environment, " ".join(words), command, names)
+            for words, command in _commands((), typer.main.get_command(app))
+        ]
+    return {line: text for tried in tries for line, text in tried.result().items()}
 
 
 def _commands(words: tuple[str, ...], command: Any) -> Iterator[tuple[tuple[str, ...], Any]]:

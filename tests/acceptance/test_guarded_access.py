@@ -22,6 +22,7 @@ from tests.payload_markers import (
     Places,
     leaks,
     log_files,
+    read_all,
     read_routes,
     readable_columns,
     revealing,
@@ -175,7 +176,7 @@ def test_an_account_finds_only_the_marks_of_its_role(
 ) -> None:
     with account(vault, tmp_path, f"guarded-{role}", ROLES[role][0]) as person:
         columns = readable_columns(load(person.environment).state)
-        outputs = {line: run_command(person.environment, line).text for line in commands}
+        outputs = read_all(lambda line: run_command(person.environment, line).text, commands)
     assert leaks(columns | outputs, forbidden(vault, role)) == []
     if role in ("viewer", "approver"):
         assert marks_in(vault, outputs) >= OF_READERS - {"key"}
