@@ -208,9 +208,15 @@ def undesired_state(processor: Processor) -> Finding | None:
     if state.done:
         return None
     text = f"{processor.network}/{state.sentence}"
+    return in_error(processor) or about(processor, text, severity=Severity.PENDING)
+
+
+def in_error(processor: Processor) -> Finding | None:
+    """Return a finding if a processor has an error, even if its previous version serves all calls."""
+    state = progress(processor)
     if not state.has_error:
-        return about(processor, text, severity=Severity.PENDING)
-    text = "\n".join((text, *processor.error.splitlines()[1:]))
+        return None
+    text = "\n".join((f"{processor.network}/{state.sentence}", *processor.error.splitlines()[1:]))
     remedy = f"flowctl show processor {processor.network}/{processor.name}"
     return about(processor, text, remedy, Severity.ERROR)
 

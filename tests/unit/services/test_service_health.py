@@ -7,7 +7,7 @@ from msgspec import structs
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import TimedOut
-from flowctl.features.monitoring.services import status
+from flowctl.features.monitoring.services import status, why
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.limits import Scale
@@ -140,3 +140,21 @@ def test_missing_network_is_a_problem(control: Control) -> None:
 
 def lead(control: Control) -> None:
     assert control.store.scheduling.acquire("s1", 600.0)
+
+
+@pytest.mark.quick
+def test_a_failed_build_is_a_problem_while_the_previous_version_serves(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    stores.beat(control.store, "h1")
+    slots = control.store.flows.processor("parse", "shop").spec.concurrency
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=slots
+    )
+    control.store.fleet.place([step], term=None)
+    beat_worker(control, "parse", slots)
+    reason = f"{health.KEEPS_RUNNING}\nbuild: no network"
+    control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.ERROR, reason)
+    (problem,) = [text for text in status.read(control).problems if "parse" in text]
+    assert f"is in error, concurrency {slots} of {slots}" in problem
+    _, causes = why.why(control, "shop/parse")
+    assert len([cause for cause in causes if "no network" in cause.text + cause.details]) == 1

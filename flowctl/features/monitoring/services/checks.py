@@ -136,7 +136,9 @@ def _extensions(seen: Observation) -> Iterator[Finding]:
 
 
 def _processors(seen: Observation) -> Iterator[Finding]:
-    yield from filter(None, map(findings.undesired_state, seen.processors))
+    for processor in seen.processors:
+        if state := findings.in_error(processor) or findings.undesired_state(processor):
+            yield state
     yield from filter(None, map(findings.closed_gate, seen.processors))
     for processor in seen.processors:
         yield from findings.paused_sockets(processor)

@@ -120,8 +120,8 @@ def _ending(control: Control, processor: Processor) -> Iterator[Finding]:
 
 def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
     """Yield the errors of a processor, its deployments and workers that its state does not contain."""
-    state, error = progress(processor), processor.error
-    if error and (state.done or not state.has_error):
+    error = processor.error
+    if error and not progress(processor).has_error:
         yield findings.about(processor, error, f"flowctl show processor {processor.name}")
     for deployment in fleet.deployments(control, processor.network, processor.name):
         if deployment.status is DeploymentStatus.ERROR and deployment.reason.strip() not in error:
