@@ -16,7 +16,7 @@ AUTHORITY = "/etc/ssl/cluster.pem"
 _INSTALL_SERVERS = f"""
 from pathlib import Path
 from flowctl.features.hosts.services.ssh import reach
-from flowctl.services.servers import setup
+from flowctl.features.hosts.services.servers import setup
 
 with reach("root@{SERVERS_HOST}", report=lambda line: None) as shell:
     servers = setup.install(shell, setup.plan(shell, "{SERVERS_HOST}", {{}}))

@@ -1,0 +1,42 @@
+"""During an upgrade, the flowctl of a task's environment runs on the `flowctl.portable` of another release."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.previous_release import ROOT, extract
+
+pytestmark = pytest.mark.slow("releases")
+
+PROGRAM = """
+import runpy, sys
+
+environment, agent = sys.argv[1:]
+sys.path.insert(0, environment)
+runpy.run_path(f"{agent}/agentd/runtime/authoring.py")["provide_flowctl"]()
+
+import flowctl.celery.backend, flowctl.celery.transport
+from flowctl import *
+
+app = App("shop")
+
+@app.task
+def price(item: int) -> int:
+    return item
+
+assert isinstance(parallel(price.s(1), pipeline(price.s(2), price)), Composition)
+assert flowctl.__file__.startswith(environment)
+assert flowctl.portable.__file__.startswith(agent)
+"""
+
+
+@pytest.mark.parametrize("older", ["environment", "agent"])
+def test_the_public_names_work(older: str, tmp_path: Path) -> None:
+    folders = {"environment": ROOT, "agent": ROOT, older: extract(tmp_path)}
+    command = [sys.executable, "-P", "-c", PROGRAM, *folders.values()]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
