@@ -46,6 +46,7 @@ from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed, InvalidInput
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
@@ -96,7 +97,7 @@ def build(
     settings, clock = settings or load(), clock or SystemClock()
     spec = assignment.processor.spec
     log = BuildLog(log_path(spec, settings), passwords(spec.source.url))
-    log.begin(f"{assignment.processor.network}/{spec.name}", clock)
+    log.begin(address_of(assignment.processor.network, spec.name), clock)
     if assignment.commit:
         spec = replace(spec, source=replace(spec.source, commit=assignment.commit))
         assignment = replace(assignment, processor=replace(assignment.processor, spec=spec))

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from flowctl.errors import Conflict, FlowError
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_events import Attempt, parse_mark, unpack
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
@@ -111,7 +112,7 @@ def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[Runn
 
 
 def _owner(call: Call) -> str:
-    return call.socket.partition(".")[0]
+    return processor_of(call.socket)
 
 
 def _carry_out(

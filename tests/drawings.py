@@ -9,8 +9,9 @@ from flowctl.features.graph.drawing.glyphs import ASCII, UNICODE
 from flowctl.features.graph.drawing.picture import Drawing, text
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
+from flowctl.model.addresses import socket_queue
 from flowctl.model.networks.flow import Network, NetworkSpec, Plug, Processor, Socket, Topology
-from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_name, plug_queue
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.model.summaries import Trend
 from tests.picture import Reader

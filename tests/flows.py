@@ -8,6 +8,7 @@ from typing import Any
 from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl.broker.base import Delivery
+from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.ids import CallId, RunId
@@ -22,7 +23,7 @@ from flowctl.model.networks.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_name, plug_queue
 from flowctl.model.states import Desired, ProcessorStatus
 
 NOW = datetime(2026, 11, 23, 12, 0, tzinfo=UTC)

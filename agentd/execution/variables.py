@@ -12,6 +12,7 @@ import msgspec
 from agentd.execution.secret_variables import secret_parts
 from flowctl import decoding
 from flowctl.errors import Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import SecretReference
 from flowctl.services.access.secret_keys import PrivateKeys
@@ -92,5 +93,5 @@ def secret_value(assignment: Assignment, name: str, key_file: str) -> str:
     for secret in assignment.secrets:
         if secret.name == name:
             return _keys_in(Path(key_file)).decrypt(secret)
-    remedy = f"flowctl secret set {assignment.processor.network}/{name}"
+    remedy = f"flowctl secret set {address_of(assignment.processor.network, name)}"
     raise Refused(f'secret "{name}" has no value', remedy=remedy)

@@ -15,9 +15,9 @@ from agentd.execution.fork_requests import allows_spare
 from agentd.machine.daemon_actions import Command, RecordIdle, WatchQueues
 from agentd.machine.deployment_state import DeploymentState, reset_failures
 from agentd.machine.deployment_status import IDLE
+from flowctl.model.addresses import priority_queue
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import WorkerBeat
-from flowctl.model.networks.naming import priority_queue
 from flowctl.model.states import Desired, WorkerStatus
 
 WAKING = 0.5

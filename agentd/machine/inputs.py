@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import CallReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -22,7 +23,7 @@ class Key(NamedTuple):
     deployment: str
 
     def __str__(self) -> str:
-        return f"{self.network}/{self.deployment}"
+        return address_of(self.network, self.deployment)
 
 
 class Version(NamedTuple):

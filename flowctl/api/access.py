@@ -9,6 +9,7 @@ from starlette.requests import ClientDisconnect, Request
 
 from flowctl.client.session import ClientSession
 from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
 from flowctl.services.access import tokens
@@ -73,7 +74,7 @@ def check(token: Token, right: Right, network: str) -> None:
 
 def check_socket(token: Token, right: Right, network: str, socket: str) -> None:
     """Refuse as `check` does, but let a caller call its sockets and read their results."""
-    if f"{network}/{socket}" in token.sockets:
+    if address_of(network, socket) in token.sockets:
         return
     if token.sockets:
         raise Denied(

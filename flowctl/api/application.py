@@ -114,8 +114,7 @@ async def _description(session: ClientSession, request: Request) -> Response:
         return openapi.document(
             socket
             for socket in sockets.list_sockets(session.control)
-            if token.may(Right.READ, socket.network)
-            or f"{socket.network}/{socket.name}" in token.sockets
+            if token.may(Right.READ, socket.network) or socket.address in token.sockets
         )
 
     return json_response(await asyncio.to_thread(read))

@@ -21,6 +21,7 @@ from flowctl.api.fixed_operations import (
     problem,
 )
 from flowctl.api.references import as_components
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.networks.flow import Argument, Socket, Task
 from flowctl.services.calls.streams import is_stream
@@ -115,7 +116,7 @@ def _operation_ids(sockets: Iterable[Socket], fixed: Mapping[str, Schema]) -> di
     taken = {_snake(item["operationId"]) for item in operations if "operationId" in item}
     found = {}
     for socket in sorted(sockets, key=lambda socket: (socket.created_at, socket.id)):
-        address = f"{socket.network}.{socket.name}"
+        address = queue_of(socket.network, socket.name)
         name = re.sub(r"\W", "_", address)
         if _snake(name) in taken:
             name += f"_{sha256(address.encode()).hexdigest()[:8]}"

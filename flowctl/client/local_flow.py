@@ -25,6 +25,7 @@ from flowctl.client.tasks import converters_of
 from flowctl.client.values import arguments, payload, payload_of, value_of
 from flowctl.config import cluster_use
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
+from flowctl.model.addresses import address_of, split_name
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -280,13 +281,13 @@ class LocalFlow:
         if isinstance(task, str):
             return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
-        return sockets.find(self._control, f"{task.app.name}/{task.socket}")
+        return sockets.find(self._control, address_of(task.app.name, task.socket))
 
     def _with_function(self, socket: Socket) -> Socket:
         """Return a socket with the parameters of its function, whose code is loaded for that."""
         with self._lock:
             self._load_code()
-        loaded = sockets.find(self._control, f"{socket.network}/{socket.name}")
+        loaded = sockets.find(self._control, socket.address)
         return replace(socket, task=loaded.task)
 
     def _opening(self) -> nullcontext[Control]:
@@ -294,10 +295,10 @@ class LocalFlow:
 
     def _entry(self, address: str) -> Socket | None:
         """Return the socket by which values enter a network that is used as a processor."""
-        network, _, name = address.rpartition("/")
+        network, name = split_name(address)
         for spec in self._networks.values():
             if network in ("", spec.name) and (found := entry(spec, name)):
-                socket = sockets.find(self._control, f"{spec.name}/{found[0]}")
+                socket = sockets.find(self._control, address_of(spec.name, found[0]))
                 return embedded.entry_socket(socket, found[1])
         return None
 

@@ -19,6 +19,7 @@ from flowctl.client.threads import in_thread
 from flowctl.client.values import as_given, payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
@@ -330,10 +331,10 @@ class Processor:
         return self[name]
 
     def __getitem__(self, name: str) -> Socket:
-        return Socket(self._session, f"{self._name}.{name}")
+        return Socket(self._session, socket_name(self._name, name))
 
     def __dir__(self) -> list[str]:
         address = self._session.address(self._name)
-        network, _, processor = address.rpartition("/")
+        network, processor = split_name(address)
         known = sockets.list_sockets(self._session.control, network)
         return sorted(socket.spec.name for socket in known if socket.processor == processor)

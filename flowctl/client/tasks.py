@@ -16,6 +16,7 @@ from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.forking import Lock
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.converters.scalar_types import Converter
@@ -159,7 +160,7 @@ def _find(session: ClientSession, task: Task[..., Any], *, is_awaited: bool = Fa
         from flowctl.authoring.apps import place_of_app
 
         remedy = f"run `flowctl apply {place_of_app(task.app)}`"
-        message = f"the task {task.app.name}/{task.socket} is not applied; {remedy}"
+        message = f"the task {address_of(task.app.name, task.socket)} is not applied; {remedy}"
         raise NotFound("socket", task.socket, message=message, remedy=remedy) from error
 
 

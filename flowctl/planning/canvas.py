@@ -14,6 +14,7 @@ from itertools import product
 import msgspec
 
 from flowctl import decoding
+from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.canvas import (
     BOUND,
     Canvas,
@@ -283,7 +284,7 @@ def links_of(canvas: Canvas) -> tuple[_Link, ...]:
         return ()
     found: set[_Link] = set()
     _add_links(canvas.program, {canvas.name} if canvas.is_returned else set(), found)
-    prefix = f"{canvas.network}/"
+    prefix = address_prefix(canvas.network)
     return tuple(sorted((one.removeprefix(prefix), two.removeprefix(prefix)) for one, two in found))
 
 

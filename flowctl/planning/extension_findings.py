@@ -60,7 +60,7 @@ def scheduler_fault(fault: ExtensionFault, processors: Sequence[str]) -> Finding
 
 def of_scheduler(report: SchedulerExtensions, processors: Iterable[Processor]) -> Iterator[Finding]:
     """Yield the faults of the leading scheduler's extensions that concern these processors."""
-    names = {f"{item.network}/{item.name}" for item in processors} if report.faults else set()
+    names = {item.address for item in processors} if report.faults else set()
     for fault in report.faults:
         if own := [name for name in fault.processors if name in names]:
             yield scheduler_fault(fault, own)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
 from flowctl.model.ids import CallId
@@ -100,7 +101,7 @@ class Lineage:
 
 
 def _address(call: Call) -> str:
-    return f"{call.network}/{call.socket}"
+    return address_of(call.network, call.socket)
 
 
 def _place(call: Call) -> _Place:

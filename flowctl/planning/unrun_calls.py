@@ -10,6 +10,7 @@ from datetime import datetime
 
 from msgspec import Raw, Struct, json, structs
 
+from flowctl.model.addresses import dead_queue, queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
@@ -49,7 +50,6 @@ from flowctl.model.calls.tickets import (
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Socket, Track
-from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.waits import Join
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.text.formatting import duration
@@ -265,7 +265,7 @@ def _arrival(destination: Destination, sent: Outgoing) -> Arrival | None:
     tickets = Tickets.of(destination.collectors, sent.queue, absence.gathers)
     for collector in tickets.awaiting():
         if collector.queue == sent.queue:
-            socket = f"{destination.network}.{destination.socket}"
+            socket = queue_of(destination.network, destination.socket)
             slot = Slot(socket=socket, key="", argument="", message=absence)
             call = _call(destination, absence, CallStatus.WAITING)
             return collected(collector, tickets.carried[collector.name], slot, call)

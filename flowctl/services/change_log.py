@@ -11,6 +11,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import network_of
 from flowctl.model.cluster.journal import DesiredState, Difference, Entry, Shift, Trash
 from flowctl.model.ids import new_id
 from flowctl.recipe.changes.change_text import describe_change, renamed_text
@@ -171,7 +172,7 @@ def begin(
 ) -> int:
     """Record a move of messages before it starts, and return the number of the entry."""
     objects = tuple(f"queue/{name}" for name in (shift.source, shift.target))
-    entry = entry_of(control, action, command, shift.source.partition(".")[0])
+    entry = entry_of(control, action, command, network_of(shift.source))
     return control.store.journal.add(
         replace(entry, objects=objects[: 1 if trash else 2], shift=shift), trash
     )

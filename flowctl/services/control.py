@@ -21,6 +21,7 @@ from flowctl.config import passwords
 from flowctl.config.settings import Settings
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound, notice
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
@@ -155,7 +156,7 @@ class Control:
             self.may_write(Right.SEND, network)
         except Denied:
             self.refuse_readonly()
-            accounts, name = self.store.accounts, f"{network}/{socket}"
+            accounts, name = self.store.accounts, address_of(network, socket)
             # No query for each message: the broker refuses those of a caller that has lost the socket.
             account = accounts.cached
             if account and name not in account.sockets:

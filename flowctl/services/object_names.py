@@ -6,28 +6,29 @@ from typing import NamedTuple
 
 from flowctl.config.settings import LINE
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import has_network, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.text.formatting import first_of
 
 
-class Address(NamedTuple):
+class NameInNetwork(NamedTuple):
     """A name and the network it is in; an empty network means any where the name is unique."""
 
     network: str
     name: str
 
 
-def split(control: Control, text: str) -> Address:
+def split(control: Control, text: str) -> NameInNetwork:
     """Read an address.
 
     Raises:
         InvalidInput: it is empty, or has more than one slash.
     """
-    network, slash, name = text.rpartition("/")
-    if not name or (slash and not network) or "/" in network:
+    network, name = split_name(text)
+    if not name or (has_network(text) and not network) or "/" in network:
         raise InvalidInput(f'"{text}" is not a name', remedy="write NAME or NETWORK/NAME")
-    return Address(network or control.settings.network, name)
+    return NameInNetwork(network or control.settings.network, name)
 
 
 def scope(control: Control, network: str = "") -> str:

@@ -20,15 +20,9 @@ from msgspec import structs
 from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
 from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
+from flowctl.model.addresses import DEAD, LEADER_QUEUE, dead_queue, priority_queue, whole_queue
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
 from flowctl.model.calls.received_messages import ReceivedMessages
-from flowctl.model.networks.naming import (
-    DEAD,
-    LEADER_QUEUE,
-    dead_queue,
-    priority_queue,
-    whole_queue,
-)
 from flowctl.system.polling import poll
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import Any
 from flowctl.broker.base import Broker, QueuePosition, QueueSpec
 from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
+from flowctl.model.addresses import is_trash, network_of
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import QueueAction, QueueAnswer, QueueRequest, page_after
 from flowctl.model.cluster.requests import RequestKind
-from flowctl.model.networks.naming import is_trash
 from flowctl.services.daemon_requests import OpenRequest
 from flowctl.state.store import Store
 
@@ -99,7 +99,7 @@ class RequestedQueues:
         limit: int = 0,
         offset: int = 0,
     ) -> QueueAnswer:
-        network = queues[0].partition(".")[0]
+        network = network_of(queues[0])
         body = QueueRequest(
             act=act, network=network, queues=queues, ids=ids, limit=limit, offset=offset
         )

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from flowctl.broker.base import QueueSpec, Subscription
 from flowctl.errors import FlowError
-from flowctl.model.networks.naming import LEADER_QUEUE
+from flowctl.model.addresses import LEADER_QUEUE
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)

@@ -10,10 +10,10 @@ import msgspec
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
+from flowctl.model.addresses import DEAD, network_of, parked_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.networks.naming import DEAD, parked_queue
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
@@ -165,7 +165,7 @@ def _lost_start_event(back: Outgoing, now: datetime) -> Event:
     return Event(
         id=0, at=now, kind="call", object=message.id, action=ORPHANED,
         note="its worker died during the call; it runs again on another one",
-        network=back.queue.partition(".")[0], run_id=message.run_id,
+        network=network_of(back.queue), run_id=message.run_id,
     )  # fmt: skip
 
 
@@ -205,7 +205,7 @@ def _to_parked_queue(outgoing: Outgoing) -> Outgoing:
     message = msgspec.structs.replace(
         outgoing.message, reason="unroutable", origin=outgoing.queue, again=True
     )
-    return Outgoing(queue=parked_queue(outgoing.queue.partition(".")[0]), message=message)
+    return Outgoing(queue=parked_queue(network_of(outgoing.queue)), message=message)
 
 
 def _forget(control: Control, messages: Sequence[Outgoing]) -> None:

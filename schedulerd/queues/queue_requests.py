@@ -16,6 +16,7 @@ from flowctl import decoding
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
 from flowctl.failpoints import reach
+from flowctl.model.addresses import is_trash, network_of, parked_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import (
     MOST_BYTES,
@@ -25,7 +26,6 @@ from flowctl.model.cluster.queue_requests import (
     size_of,
 )
 from flowctl.model.cluster.requests import Request
-from flowctl.model.networks.naming import is_trash, parked_queue
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import respond
 from flowctl.services.queues import backlog, queues
@@ -165,7 +165,7 @@ class QueueRequests:
     def _declare(self, names: Sequence[str]) -> None:
         """Declare queues of sockets and plugs as their recipe says, and those that belong to none."""
         others = [
-            name for name in names if is_trash(name) or name == parked_queue(name.partition(".")[0])
+            name for name in names if is_trash(name) or name == parked_queue(network_of(name))
         ]
         if others:
             queues.declare(self._control, [QueueSpec(name=name) for name in others])

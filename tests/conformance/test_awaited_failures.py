@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.config.settings import load
+from flowctl.model.addresses import dead_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.failed_tickets import Aftermath
@@ -18,7 +19,6 @@ from flowctl.model.calls.tickets import issue
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.retention import Age, DeadLetterSockets
 from flowctl.model.networks.flow import OnFailure, PlugSpec
-from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues

@@ -8,10 +8,11 @@ from hypothesis import strategies as st
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import PublishFailed
+from flowctl.model.addresses import dead_queue, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import PlugSpec
-from flowctl.model.networks.naming import dead_queue, plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_queue
 from flowctl.recipe.load.wiring import LONGEST_QUEUE
 from schedulerd.queues.queue_replacement import ASIDE
 from tests.inbox import Inbox, message

@@ -13,12 +13,12 @@ from msgspec import structs
 
 from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
+from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import RIGHTS, Right, Role
 from flowctl.model.cluster.reports import SchedulerBeat, WorkerBeat
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import new_id
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.presenters import kinds
 from flowctl.recipe.load.parse import parse

@@ -11,9 +11,9 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Conflict, Refused
+from flowctl.model.addresses import parked_queue
 from flowctl.model.cluster.journal import Author
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
-from flowctl.model.networks.naming import parked_queue
 from flowctl.model.states import Desired
 from flowctl.services import change_log
 from flowctl.services.cluster import locks, processors

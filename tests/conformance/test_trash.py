@@ -15,10 +15,10 @@ from msgspec.structs import replace
 
 from flowctl.config.settings import load
 from flowctl.errors import Conflict, Refused
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.model.networks.naming import is_trash
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.services import change_log

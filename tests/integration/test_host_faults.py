@@ -23,9 +23,9 @@ from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.features.monitoring.services import checks
+from flowctl.model.addresses import LEADER_QUEUE
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.ids import new_id
-from flowctl.model.networks.naming import LEADER_QUEUE
 from flowctl.services.cluster import fleet, obstacles
 from flowctl.services.control import Control, open_control
 from schedulerd.election.leader_sign import LeaderSign

@@ -19,11 +19,11 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Conflict
+from flowctl.model.addresses import dead_queue
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.networks.flow import Join, NetworkSpec, ProcessorSpec, SocketSpec
-from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan

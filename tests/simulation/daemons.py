@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ACTIVE
 from flowctl.services.calls import calls
 from flowctl.services.control import Control

@@ -11,11 +11,11 @@ from typing import Protocol
 
 from flowctl.errors import RecipeError, Refused
 from flowctl.features.backup.services import backups
+from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import JoinMode, OnFailure
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services import deletions
 from flowctl.services.cluster import processors, socket_pauses

@@ -23,6 +23,7 @@ from agentd.worker.call.compositions import launch_composition
 from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl import decoding
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     BOUND,
@@ -49,7 +50,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.collectors import NO_COLLECTORS
 from flowctl.model.networks.flow import Argument, PlugKind
-from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.steps import COMPOSITION

@@ -9,6 +9,7 @@ import msgspec
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.sent_calls import Send, sent_calls
+from flowctl.model.addresses import socket_name
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Outgoing
@@ -35,7 +36,7 @@ def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -
     route, call = item.route, finished.call
     if not route.processor.spec.source.celery:
         return
-    socket, has_ended = f"{route.processor.name}.{OTHER_TASKS}", call.status in TERMINAL
+    socket, has_ended = socket_name(route.processor.name, OTHER_TASKS), call.status in TERMINAL
     send = partial(_own_call, item, call, socket) if socket in route.queues else None
     if outcome and outcome.failure is outcome.reported_failure:
         if has_ended or outcome.retry:  # else the recipe retries what Celery regards as the end

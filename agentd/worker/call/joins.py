@@ -19,6 +19,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.forwarding import calls_of_fork, gathered_argument, incomplete_gather
 from agentd.worker.call.routing import CallRoute, waiting_record
 from flowctl.errors import Malformed
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import (
@@ -263,7 +264,7 @@ def _collected_arrival(
 def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
     route = item.route
     return Slot(
-        socket=f"{route.network}.{route.socket.name}",
+        socket=queue_of(route.network, route.socket.name),
         key=key,
         argument=argument,
         message=item.message,

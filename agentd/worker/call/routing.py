@@ -28,6 +28,7 @@ from agentd.worker.call.sent_calls import (
     sent_calls,
 )
 from flowctl.errors import TooLarge
+from flowctl.model.addresses import dead_queue, processor_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -51,7 +52,7 @@ from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.name_history import NO_NAMES, SocketNames
-from flowctl.model.networks.naming import dead_queue, named_target, target_place
+from flowctl.model.networks.naming import named_target, target_place
 from flowctl.model.networks.nodes import SOURCELESS, UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import Entry
@@ -399,7 +400,7 @@ def accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
     if output.plug is None and routes is None:
         return True
     targets = {plug.spec.target, named_target(plug.spec)}
-    names = {plug.spec.route, plug.name, *targets, *(name.partition(".")[0] for name in targets)}
+    names = {plug.spec.route, plug.name, *targets, *(processor_of(name) for name in targets)}
     if output.plug is not None:
         return output.plug in names
     return routes is None or not names.isdisjoint(routes)

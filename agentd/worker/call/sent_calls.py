@@ -9,6 +9,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct, structs
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -82,7 +83,7 @@ def sent_calls(
         socket = moved or target_of(send, network, queues)
         queue = queues[socket]
         # From the name in the code, as its executor has derived the ID.
-        scope = f"{network}.{send.socket}"
+        scope = queue_of(network, send.socket)
         if send.key:
             scope = names.key_scopes.get(send.socket, scope)
         call_id = CallId(

@@ -16,12 +16,12 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.duplicates import LEASE
 from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
 from flowctl.failpoints import reach
+from flowctl.model.addresses import socket_of, whole_queue
 from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import SocketSpec
-from flowctl.model.networks.naming import whole_queue
 from flowctl.services.control import Control
 
 BUSY_POLL, IDLE_POLL = 0.04, 0.25
@@ -230,7 +230,7 @@ class HeldCallFeed:
         """Return how many further calls the worker holds, of each socket with a separate lane and of the others."""
         lanes: dict[str, list[str]] = {}
         for socket in self._sockets:
-            name = socket.partition(".")[2]
+            name = socket_of(socket)
             lanes.setdefault(name if name in demand.windows else "", []).append(socket)
         held = Counter(place.socket for place in self._taken.values())
         rooms = [

@@ -19,8 +19,8 @@ from msgspec import structs
 
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.clock import Clock
+from flowctl.model.addresses import whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
-from flowctl.model.networks.naming import whole_queue
 
 CALLS, GATHERS = "calls", "gathers"
 """The shared lanes; the others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""

@@ -16,7 +16,7 @@ from math import inf
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.intake.consumer import Consumer
 from flowctl.errors import FlowError
-from flowctl.model.networks.naming import LEADER_QUEUE
+from flowctl.model.addresses import LEADER_QUEUE
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)

@@ -9,10 +9,10 @@ from msgspec import Struct, structs
 from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
+from flowctl.model.addresses import priority_queue, whole_queue
 from flowctl.model.calls.held_calls import Place, TakenCall
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.networks.naming import priority_queue, whole_queue
 
 INTAKE_PREFETCH = 2000
 """Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""

@@ -19,6 +19,7 @@ from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
+from flowctl.model.addresses import priority_queue
 from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.tickets import is_gathered_value
@@ -26,7 +27,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, derived_id
 from flowctl.model.networks.flow import Plug, Socket
-from flowctl.model.networks.naming import priority_queue
 
 log = logging.getLogger(__name__)
 _MICROSECOND = timedelta(microseconds=1)

@@ -26,6 +26,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
+from flowctl.model.addresses import network_of
 from flowctl.model.calls.messages import BROKER_REASONS
 from flowctl.system.backoff import Backoff
 
@@ -96,7 +97,7 @@ def network_exchange(queue: str) -> str:
     >>> network_exchange("shop.price.total")
     'flowctl.network.shop'
     """
-    return NETWORK + queue.partition(".")[0]
+    return NETWORK + network_of(queue)
 
 
 def socket_exchange(queue: str) -> str:

@@ -38,6 +38,7 @@ from flowctl.config.addresses import nodes_of
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
+from flowctl.model.addresses import named_queue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.calls.values import Value
@@ -185,7 +186,7 @@ class RabbitBroker:
             request = Message.first(CallId(new_id()), Value(b""), reply_to=ADDRESS)
             with suppress(PublishFailed, BrokerUnavailable, BrokerDenied):
                 self.publish(
-                    [Outgoing(queue=f"{network}.{NOWHERE}", message=request)], timeout=LOOKUP
+                    [Outgoing(queue=named_queue(network, NOWHERE), message=request)], timeout=LOOKUP
                 )
         return self._publisher.reply_address
 

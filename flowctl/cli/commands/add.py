@@ -30,6 +30,7 @@ from flowctl.cli.frame.options import (
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import Conflict, InvalidInput
+from flowctl.model.addresses import socket_name
 from flowctl.model.calls.canvas import CanvasKeys
 from flowctl.model.networks.flow import (
     DeploymentSpec,
@@ -206,7 +207,7 @@ def socket(
     with session.control() as control:
         found = processors.find(control, owner)
         change = network_edits.with_socket(found.name, spec)
-        _apply(session, control, found.network, change, "socket", f"{found.name}.{own}")
+        _apply(session, control, found.network, change, "socket", socket_name(found.name, own))
 
 
 @app.command(

@@ -17,6 +17,7 @@ from flowctl.cli.frame.output import emit, emit_csv, print_message, show_lines, 
 from flowctl.cli.frame.parameters import Since, Tagged, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import split_name
 from flowctl.model.calls.tags import selector
 from flowctl.portable.formats import tables
 from flowctl.recipe.syntax.times import moment
@@ -81,7 +82,7 @@ def logs(
     with session.control() as control:
         refuse_unknown(control)
         log_filter = service.Filter(
-            names=tuple(name.rpartition("/")[2] for name in names or []),
+            names=tuple(split_name(name)[1] for name in names or []),
             since=moment(since, control.clock.now()),
             until=moment(until, control.clock.now(), is_end=True),
             grep=grep,

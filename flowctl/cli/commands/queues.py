@@ -22,7 +22,7 @@ from flowctl.cli.frame.output import (
 from flowctl.cli.frame.parameters import NoPrompt, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
-from flowctl.model.networks.naming import DEAD
+from flowctl.model.addresses import DEAD
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.table import tables
 from flowctl.render.calls.call_tables import messages

@@ -14,6 +14,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.model.addresses import address_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.access import accounts
 from flowctl.services.cluster import health, processors
@@ -50,7 +51,8 @@ def processor(
         network = renaming.rename_processor(control, name, new)
         message = f"processor {name} renamed to {new}; use the new name in the recipe, too"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
-        if application := processors.find(control, f"{network}/{new}").spec.source.application:
+        processor = processors.find(control, address_of(network, new))
+        if application := processor.spec.source.application:
             print_message(
                 session.flags,
                 f"warning: {application} sends by the name of the queue, so its sends fail until "

@@ -33,6 +33,7 @@ from flowctl.cli.frame.output import (
 from flowctl.cli.frame.parameters import RanBy, Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
@@ -454,4 +455,4 @@ def _show_repeats(session: Session, control: Control, found: list[Repeat], done:
     for note in dict.fromkeys(note for repeat in found for note in repeat.notes):
         print_message(session.flags, note)
     sockets = replays.by_socket(control, [repeat.old for repeat in found])
-    report_unserved(session, control, sorted(map(".".join, sockets)))
+    report_unserved(session, control, sorted(queue_of(*place) for place in sockets))

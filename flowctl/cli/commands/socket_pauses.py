@@ -37,7 +37,7 @@ def socket_address(control: Control, verb: str, word: str) -> str:
     except NotFound as error:
         network, name = split(control, word)
         if meant := [
-            f"{socket.network}/{socket.name}"
+            socket.address
             for socket in sockets.list_sockets(control, network)
             if name in (socket.spec.name, socket.spec.task)
         ]:

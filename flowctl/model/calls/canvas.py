@@ -13,6 +13,7 @@ from typing import Annotated, Union
 
 from msgspec import Struct
 
+from flowctl.model.addresses import place_of, queue_of
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
     RESULT_PLUG,
@@ -232,8 +233,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
 
     def queue_of(self, step: Step) -> str:
         """Return the queue that receives the message of a step."""
-        network, slash, socket = step.socket.rpartition("/")
-        return f"{network if slash else self.network}.{socket}"
+        return queue_of(*place_of(self.network, step.socket))
 
     def report(self, call_id: CallId, value: Value, sent_at: datetime | None = None) -> Message:
         """Return the message that brings the outcome of the canvas to its `exit`."""

@@ -29,7 +29,7 @@ def child_message(
     """Return output number `index` that the call of `message` sends over a plug."""
     # Another network could have a plug, or a generator, of the same name.
     is_link = leaves_network(plug.spec)
-    name = f"{plug.network}/{plug.name}" if is_link else plug.name
+    name = plug.address if is_link else plug.name
     if is_link and plug.spec.priority and not message.priority:  # it has no queue with this default
         message = msgspec.structs.replace(message, priority=plug.spec.priority)
     return message.child(

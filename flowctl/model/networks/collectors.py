@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import queue_of
 from flowctl.model.networks.flow import OnFailure, Plug, PlugKind, SocketSpec
 from flowctl.model.networks.naming import links_networks
 
@@ -186,7 +187,7 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
     for socket, some in inlets.items():
         arguments = frozenset(argument for _, argument in some)
         if len(arguments) > 1:
-            queue = f"{some[0][0].network}.{socket}"
+            queue = queue_of(some[0][0].network, socket)
             socket_id, spec = sockets[socket]
             join = Collector(
                 name=socket_id,
@@ -210,7 +211,7 @@ def _queues_before(
         if (socket := waiting.pop()) in seen:
             continue
         seen.add(socket)
-        queues.add(f"{plug.network}.{socket}")
+        queues.add(queue_of(plug.network, socket))
         for way in incoming.get(socket, ()):
             queues.add(way.queue)
             waiting.append(way.source)

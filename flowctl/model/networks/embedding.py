@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import ProcessorStatus
@@ -33,13 +34,7 @@ class EntrySocket(Socket, frozen=True, kw_only=True):
     """The sockets whose results leave the network for such a value."""
 
 
-def owner(socket: str) -> str:
-    """Return the processor of a socket; that of another network includes the name of the network.
-
-    >>> owner("price.total"), owner("billing/price.total")
-    ('price', 'billing/price')
-    """
-    return socket.partition(".")[0]
+owner = processor_of
 
 
 def declared_spec(spec: NetworkSpec) -> NetworkSpec:
@@ -53,7 +48,7 @@ def declared_spec(spec: NetworkSpec) -> NetworkSpec:
     own = [
         plug
         for plug in spec.plugs
-        if copies.isdisjoint((owner(plug.source), owner(plug.target)))
+        if copies.isdisjoint((processor_of(plug.source), processor_of(plug.target)))
         and plug_name(plug) not in gathering
     ]
     return structs.replace(

@@ -13,6 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import Address, address_of, network_of
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
@@ -190,7 +191,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         """Return the name of its limit in all networks, given its queue; empty without a limit."""
         if self.limit is None:
             return ""
-        return f"{queue.partition('.')[0]}.{self.limit.name}" if self.limit.name else queue
+        return f"{network_of(queue)}.{self.limit.name}" if self.limit.name else queue
 
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""
@@ -508,6 +509,11 @@ class Processor(Record, frozen=True, kw_only=True):
     """Its lock, or that of its network; only set in a `Topology`, and by `services.locks`."""
 
     @property
+    def address(self) -> Address:
+        """`network/processor`."""
+        return address_of(self.network, self.name)
+
+    @property
     def version(self) -> int:
         """Increases whenever its executors must be replaced."""
         return self.generation + self.restarts
@@ -554,6 +560,11 @@ class Socket(Record, frozen=True, kw_only=True):
     """Paused by a user, apart from its processor: its calls wait."""
 
     @property
+    def address(self) -> Address:
+        """`network/processor.socket`."""
+        return address_of(self.network, self.name)
+
+    @property
     def scope_of_keys(self) -> str:
         """The text from which the IDs of its calls with keys are derived."""
         return self.key_scope or self.queue
@@ -569,6 +580,11 @@ class Plug(Record, frozen=True, kw_only=True):
     network: str
     spec: PlugSpec
     queue: str
+
+    @property
+    def address(self) -> Address:
+        """`network/name`."""
+        return address_of(self.network, self.name)
 
 
 class Topology(Struct, frozen=True, kw_only=True):

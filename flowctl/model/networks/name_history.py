@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.model.networks.naming import DEAD
+from flowctl.model.addresses import DEAD, queue_prefix
 
 
 class NameChange(Struct, frozen=True, kw_only=True):
@@ -153,4 +153,4 @@ class NameHistory:
 
     def network_scope(self, network: str) -> str:
         """Return the same as `key_scope` for a network."""
-        return self.key_scope(f"{network}.").replace(".", "")
+        return self.key_scope(queue_prefix(network)).replace(".", "")

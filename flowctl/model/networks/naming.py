@@ -1,4 +1,4 @@
-"""Names of queues and plugs, derived only from the model, and the search for similar names.
+"""Names of plugs, which are derived from their ends, and the search for similar names.
 
 Names of networks, processors and sockets contain no dots, so these names can be parsed.
 """
@@ -9,25 +9,28 @@ from collections.abc import Iterable
 
 from msgspec import structs
 
+from flowctl.model.addresses import DEAD as DEAD
+from flowctl.model.addresses import LEADER_QUEUE as LEADER_QUEUE
+from flowctl.model.addresses import TRASH as TRASH
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    has_network,
+    named_queue,
+    place_of,
+    queue_at,
+    short_name_of,
+)
+from flowctl.model.addresses import dead_queue as dead_queue
+from flowctl.model.addresses import is_trash as is_trash
+from flowctl.model.addresses import parked_queue as parked_queue
+from flowctl.model.addresses import priority_queue as priority_queue
+from flowctl.model.addresses import socket_queue as socket_queue
+from flowctl.model.addresses import whole_queue as whole_queue
 from flowctl.model.networks.flow import Plug, PlugKind, PlugSpec
 
-LEADER_QUEUE = "flowctl.leader"
-"""An empty queue whose only consumer is the leading scheduler."""
 LABEL_KEY = r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}"
 """The pattern of the name of a label."""
-DEAD = ".dead"
-"""Suffix of a dead-letter queue."""
-TRASH = ".trash."
-"""The separator between the name of a queue and the number of its trash."""
-
-
-def socket_queue(network: str, processor: str, socket: str) -> str:
-    """Return the queue of direct calls of a socket.
-
-    >>> socket_queue("shop", "parse", "rows")
-    'shop.parse.rows'
-    """
-    return f"{network}.{processor}.{socket}"
 
 
 def plug_name(plug: PlugSpec) -> str:
@@ -46,26 +49,26 @@ def plug_name(plug: PlugSpec) -> str:
     return f"{plug.source}{route}{kind}-{plug.target}{argument}".replace("/", ".")
 
 
-def target_in_name(plug: str) -> str:
+def target_in_name(plug: str) -> SocketName:
     """Return the target in the derived name of a plug, for when both are removed; of a copy only the end.
 
     >>> target_in_name("parse.rows-error-add.pair.left")
     'add.pair'
     """
-    return ".".join(plug.rpartition("-")[2].split(".")[:2])
+    return SocketName(".".join(plug.rpartition("-")[2].split(".")[:2]))
 
 
 def leaves_network(plug: PlugSpec) -> bool:
     """Return whether a plug leads into another network."""
-    return "/" in plug.target
+    return has_network(plug.target)
 
 
 def links_networks(plug: PlugSpec) -> bool:
     """Return whether a plug begins or ends in another network."""
-    return "/" in plug.source or "/" in plug.target
+    return has_network(plug.source) or has_network(plug.target)
 
 
-def target_place(network: str, plug: PlugSpec) -> tuple[str, str]:
+def target_place(network: str, plug: PlugSpec) -> tuple[str, SocketName]:
     """Return the network and the name of the target of a plug.
 
     >>> target_place("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
@@ -73,8 +76,7 @@ def target_place(network: str, plug: PlugSpec) -> tuple[str, str]:
     >>> target_place("shop", PlugSpec(source="parse.rows", target="price.total"))
     ('shop', 'price.total')
     """
-    other, _, socket = plug.target.rpartition("/")
-    return other or network, socket
+    return place_of(network, plug.target)
 
 
 def named_target(plug: PlugSpec) -> str:
@@ -92,10 +94,10 @@ def named_target(plug: PlugSpec) -> str:
     >>> named_target(PlugSpec(source="read.rows", target="cost.total", name="parse.rows-price.total"))
     'price.total'
     """
-    _, _, socket = plug.source.partition(".")
+    socket = short_name_of(plug.source)
     start = f"{socket}-{plug.route}-" if plug.route else f"{socket}-"
     _, dot, rest = plug.name.partition(".")
-    if not dot or "/" in plug.source or not rest.startswith(start):
+    if not dot or has_network(plug.source) or not rest.startswith(start):
         return plug.target
     names = rest.removeprefix(start).split(".")
     return f"{names[0]}/{'.'.join(names[1:3])}" if leaves_network(plug) else ".".join(names[:2])
@@ -119,7 +121,7 @@ def kept_name(plug: PlugSpec, renamed: PlugSpec, *, is_argument: bool = False) -
     return "" if name == plug_name(structs.replace(renamed, name="")) else name
 
 
-def plug_queue(network: str, plug: PlugSpec) -> str:
+def plug_queue(network: str, plug: PlugSpec) -> QueueName:
     """Return the queue of a plug; into another network it is that of the target.
 
     >>> plug_queue("shop", PlugSpec(source="parse.rows", target="store.save"))
@@ -127,51 +129,14 @@ def plug_queue(network: str, plug: PlugSpec) -> str:
     >>> plug_queue("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
     'billing.price.total'
     """
-    if leaves_network(plug):
-        return plug.target.replace("/", ".")
-    return f"{network}.{plug_name(plug)}"
+    if has_network(plug.target):
+        return queue_at(plug.target)
+    return named_queue(network, plug_name(plug))
 
 
 def with_queue(plugs: Iterable[Plug]) -> list[Plug]:
     """Return the plugs that have a queue; those of a network into another one use that of the socket."""
     return [plug for plug in plugs if plug.spec.target.replace("/", ".") != plug.queue]
-
-
-def dead_queue(socket_queue_name: str) -> str:
-    """Return the dead-letter queue of the socket with this queue."""
-    return socket_queue_name + DEAD
-
-
-def priority_queue(queue: str, priority: str) -> str:
-    """Return the part of a queue for messages with another priority than its default."""
-    return f"{queue}:{priority}"
-
-
-def whole_queue(part: str) -> str:
-    """Return the queue of the socket or plug for one of its parts, or for itself.
-
-    >>> whole_queue(priority_queue("shop.parse.rows", "high")), whole_queue("shop.parse.rows")
-    ('shop.parse.rows', 'shop.parse.rows')
-    """
-    return part.partition(":")[0]
-
-
-def parked_queue(network: str) -> str:
-    """Return the queue for messages whose plug was removed while they waited.
-
-    >>> parked_queue("shop")
-    'shop.unroutable'
-    """
-    return f"{network}.unroutable"
-
-
-def is_trash(queue: str) -> bool:
-    """Return whether a queue is a trash queue.
-
-    >>> is_trash("shop.parse.rows.trash.1f0c"), is_trash("shop.parse.trash")
-    (True, False)
-    """
-    return TRASH in queue
 
 
 def nearest(word: str, known: Iterable[str]) -> str:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import address_of
 from flowctl.model.declarations import RecipeKey
 
 _CHARTS = (
@@ -45,7 +46,7 @@ class Pin(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def address(self, network: str) -> str:
         """Return the address of its object."""
-        return self.host or (f"{network}/{self.name}" if self.name else network)
+        return self.host or (address_of(network, self.name) if self.name else network)
 
 
 class Page(Struct, frozen=True, kw_only=True):

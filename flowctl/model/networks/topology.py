@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
+from flowctl.model.addresses import socket_name, socket_queue
 from flowctl.model.networks.flow import Network, NetworkSpec, Plug, Processor, Socket, Topology
-from flowctl.model.networks.naming import plug_name, plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_name, plug_queue
 from flowctl.model.states import Desired, ProcessorStatus
 
 
@@ -22,7 +23,7 @@ def topology_of(spec: NetworkSpec, at: datetime) -> Topology:
     ]  # fmt: skip
     sockets = [
         Socket(
-            **record, network=spec.name, name=f"{owner.name}.{socket.name}", processor=owner.name, spec=socket,
+            **record, network=spec.name, name=socket_name(owner.name, socket.name), processor=owner.name, spec=socket,
             timed_at=at, queue=socket_queue(spec.name, owner.name, socket.name),
         )
         for owner in spec.processors

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import PlugSpec
 
 
@@ -32,10 +33,10 @@ def waiting_cycle(
     named = (limits or {}).items()
     ends += [(one, other) for one, name in named for other, same in named if name == same]
     waits = [
-        PlugSpec(source=source.partition(".")[0], target=target.partition(".")[0])
+        PlugSpec(source=processor_of(source), target=processor_of(target))
         for source, target in ends
     ]
-    return start.source.partition(".")[0] in _below(waits, start.target.partition(".")[0])
+    return processor_of(start.source) in _below(waits, processor_of(start.target))
 
 
 def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:

@@ -7,6 +7,7 @@ from itertools import count
 
 from msgspec import structs
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load.new_names import renamed_plug, renamed_processor, with_own_steps
@@ -56,7 +57,7 @@ def inner_plugs(
     taken = {plug_name(plug) for plug in network.plugs}
     found = {}
     for plug in source.plugs:
-        owners = [end.partition(".")[0] for end in (plug.source, plug.target, plug.gather) if end]
+        owners = [processor_of(end) for end in (plug.source, plug.target, plug.gather) if end]
         if not names.keys() >= {*owners}:
             continue
         copy = plug

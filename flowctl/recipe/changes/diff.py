@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 
 from flowctl import decoding
 from flowctl.errors import Conflict
+from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.cluster.journal import DesiredState, Difference, new_names, reversed_differences
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -245,7 +246,7 @@ def _objects(spec: NetworkSpec | None) -> dict[_Key, Any]:
     for processor in spec.processors:
         found["processor", processor.name] = processor
         for socket in processor.sockets:
-            found["socket", f"{processor.name}.{socket.name}"] = socket
+            found["socket", socket_name(processor.name, socket.name)] = socket
     found |= {("plug", plug_name(plug)): plug for plug in spec.plugs}
     found |= {("agent", agent.name): agent for agent in spec.agents}
     found |= {("deployment", deployment.name): deployment for deployment in spec.deployments}
@@ -319,7 +320,7 @@ def _differing_fields(old: Any, new: Any) -> tuple[str, ...]:
 
 def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
     """Return whether a change of a processor or socket needs new executors."""
-    owner = "processor", key[1].partition(".")[0]
+    owner = "processor", processor_of(key[1])
     if key[0] not in {"processor", "socket"} or owner not in before or owner not in after:
         return False
     tasks = _tasks(before[owner]) ^ _tasks(after[owner])
@@ -348,7 +349,7 @@ def _desired_state(objects: _Objects) -> DesiredState | None:
         return None
     sockets: dict[str, list[SocketSpec]] = {name: [] for name in by_kind["processor"]}
     for name, socket in by_kind["socket"].items():
-        sockets.setdefault(name.partition(".")[0], []).append(socket)
+        sockets.setdefault(processor_of(name), []).append(socket)
     (network,) = by_kind["network"].values()
     spec = structs.replace(
         network,

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
+from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_name
 from flowctl.model.networks.nodes import SOURCELESS
@@ -63,7 +64,7 @@ def renamed_gathers(changes: Changes) -> list[PlugSpec]:
 
 def _waiting_for_all(network: NetworkSpec) -> set[str]:
     return {
-        f"{processor.name}.{socket.name}"
+        socket_name(processor.name, socket.name)
         for processor in network.processors
         for socket in processor.sockets
         if socket.wait_all
@@ -79,7 +80,7 @@ def _sockets(changes: Changes, action: Action) -> defaultdict[tuple[object, ...]
     found = defaultdict[tuple[object, ...], list[str]](list)
     for change in changes.of("socket", action):
         socket = change.before or change.after
-        owner = owners.get(change.name.partition(".")[0])
+        owner = owners.get(processor_of(change.name))
         if not (isinstance(socket, SocketSpec) and isinstance(owner, ProcessorSpec)):
             continue
         if owner.type not in SOURCELESS and socket.name != OTHER_TASKS:
@@ -98,7 +99,7 @@ def _code_of(processor: ProcessorSpec) -> tuple[object, ...]:
 
 def _rerouted(changes: Changes, target: NetworkSpec) -> dict[str, str]:
     homes = {
-        (socket.name, socket.task): f"{processor.name}.{socket.name}"
+        (socket.name, socket.task): socket_name(processor.name, socket.name)
         for processor in target.processors
         for socket in processor.sockets
         if processor.source.application and socket.name != OTHER_TASKS

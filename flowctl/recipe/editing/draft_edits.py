@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from flowctl.model.networks.embedding import owner
+from flowctl.model.addresses import SocketName, processor_of, socket_name, split_socket
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import kept_name, plug_name
 from flowctl.model.networks.nodes import ProcessorType
@@ -55,10 +55,10 @@ def with_functions(spec: ProcessorSpec, names: Collection[str]) -> ProcessorSpec
 def with_processor(network: NetworkSpec, spec: ProcessorSpec) -> NetworkSpec:
     """Return the network with a processor added or replaced; plugs of sockets that it lost are removed."""
     others = [other for other in network.processors if other.name != spec.name]
-    sockets = {f"{spec.name}.{socket.name}" for socket in spec.sockets}
+    sockets = {socket_name(spec.name, socket.name) for socket in spec.sockets}
 
     def is_there(end: str) -> bool:
-        return end in sockets or end.partition(".")[0] != spec.name or bool(spec.network)
+        return end in sockets or processor_of(end) != spec.name or bool(spec.network)
 
     plugs = tuple(p for p in network.plugs if is_there(p.source) and is_there(p.target))
     return replace(network, processors=(*others, spec), plugs=plugs)
@@ -69,8 +69,8 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
 
     Plugs follow it. Canvases follow a processor, but not a single socket.
     """
-    name, dot, socket = old.partition(".")
-    if not dot:
+    name, socket = split_socket(SocketName(old))
+    if name == old:
         return renamed_network(network, old, new)
     found = next(spec for spec in network.processors if spec.name == name)
     sockets = tuple(
@@ -79,7 +79,7 @@ def with_new_name(network: NetworkSpec, old: str, new: str) -> NetworkSpec:
 
     def plug(spec: PlugSpec) -> PlugSpec:
         source, target, gather = (
-            f"{name}.{new}" if end == old else end
+            socket_name(name, new) if end == old else end
             for end in (spec.source, spec.target, spec.gather)
         )
         return replace(spec, source=source, target=target, gather=gather)
@@ -108,7 +108,7 @@ def renamed_live(
         if kept is not None and plug_name(present) not in kept:
             return changed
         # The open socket of a used network may wait for all its plugs, or have several exits.
-        is_open = not users.isdisjoint(map(owner, (present.source, present.target)))
+        is_open = not users.isdisjoint(map(processor_of, (present.source, present.target)))
         name = kept_name(present, changed, is_argument=is_open or present.target in joins)
         return replace(changed, name=name)
 
@@ -129,15 +129,17 @@ def with_new_names(spec: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:
 
 def names_of(spec: NetworkSpec) -> list[str]:
     """Return the names of all processors and sockets."""
-    sockets = [f"{item.name}.{socket.name}" for item in spec.processors for socket in item.sockets]
+    sockets = [
+        socket_name(item.name, socket.name) for item in spec.processors for socket in item.sockets
+    ]
     return [*sockets, *(processor.name for processor in spec.processors)]
 
 
 def sockets_of(spec: NetworkSpec, name: str) -> list[str]:
     """Return the sockets of a processor, or the one with this name."""
     return [
-        f"{processor.name}.{socket.name}"
+        socket_name(processor.name, socket.name)
         for processor in spec.processors
         for socket in processor.sockets
-        if name in (processor.name, f"{processor.name}.{socket.name}")
+        if name in (processor.name, socket_name(processor.name, socket.name))
     ]

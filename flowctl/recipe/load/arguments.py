@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.recipe.load.tasks import Read, text_of
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
@@ -39,7 +40,7 @@ def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tu
     found = {}
     for processor in spec.processors:
         for socket in processor.sockets:
-            name = f"{processor.name}.{socket.name}"
+            name = socket_name(processor.name, socket.name)
             if name not in filled or socket.join.field:  # its other values come from outside
                 continue
             needed = join_arguments(socket, function_of(processor, socket, read))

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
@@ -72,7 +73,7 @@ def with_entries(
     for old in _schedules(applied):
         if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
             warn(
-                f"the paused schedule of {old.processor}.{old.name} is removed; "
+                f"the paused schedule of {socket_name(old.processor, old.name)} is removed; "
                 "if its entry has only moved, pause it again"
             )
     return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
@@ -94,7 +95,7 @@ def _place_declared(
         if is_other_queue or not _may_use(entry, own.name, sockets[entry.processor]):
             warn(
                 f'the entry "{entry.name}" of beat_schedule runs twice, because it cannot use '
-                f"{own.processor}.{own.name}; remove that schedule from the recipe"
+                f"{socket_name(own.processor, own.name)}; remove that schedule from the recipe"
             )
         else:
             sockets[entry.processor][own.name] = entry.keys

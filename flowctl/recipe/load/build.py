@@ -14,6 +14,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.model.addresses import address_prefix
 from flowctl.model.networks import source as sources
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -156,7 +157,7 @@ def _env_file(values: Values, folder: str) -> EnvFile:
 
 def plug_within(network: str, values: Values) -> PlugSpec:
     """Return a plug; an end in the same network is written without it."""
-    ends = {key: values[key].removeprefix(f"{network}/") for key in ("from", "to")}
+    ends = {key: values[key].removeprefix(address_prefix(network)) for key in ("from", "to")}
     return construct(PlugSpec, {**values, **ends})
 
 

@@ -12,6 +12,7 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import RecipeError
+from flowctl.model.addresses import has_network, processor_of, socket_name, split_socket
 from flowctl.model.calls.canvas import (
     COMPLETE,
     DEEPEST,
@@ -114,10 +115,10 @@ def _step(found: Any) -> Node:
 
 def from_completion(processors: Sequence[ProcessorSpec], plug: PlugSpec) -> PlugSpec:
     """Return a plug; one from the `start` of a canvas becomes one from its `complete`."""
-    owner, _, socket = plug.source.partition(".")
+    owner, socket = split_socket(plug.source)
     if socket != START or not any(p.name == owner and p.type in CANVASES for p in processors):
         return plug
-    return structs.replace(plug, source=f"{owner}.{COMPLETE}")
+    return structs.replace(plug, source=socket_name(owner, COMPLETE))
 
 
 def to_recipe_keys(spec: ProcessorSpec) -> dict[str, Any]:
@@ -148,9 +149,9 @@ def called_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
         for name in _step_sockets(read(processor.canvas))
     }
     ends = {
-        f"{processor.name}.{COMPLETE}"
+        socket_name(processor.name, COMPLETE)
         for processor in processors
-        if f"{processor.name}.{START}" in names
+        if socket_name(processor.name, START) in names
     }
     return names | ends
 
@@ -163,7 +164,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         if processor_spec.canvas
     }
     sockets = [
-        f"{processor_spec.name}.{socket.name}"
+        socket_name(processor_spec.name, socket.name)
         for processor_spec in processors
         for socket in processor_spec.sockets
     ]
@@ -171,7 +172,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         if processor.type in CANVASES:
             _check_sockets(processor, notes)
     inner = {
-        name: {socket.partition(".")[0] for socket in _step_sockets(tree)} & trees.keys()
+        name: {processor_of(socket) for socket in _step_sockets(tree)} & trees.keys()
         for name, tree in trees.items()
     }
     for name, tree in trees.items():
@@ -179,7 +180,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         if name in _reachable_canvases(name, inner):
             notes.add(f"processors.{name}.steps", f"{name} would call itself endlessly")
     for path, plug in placed:
-        owner, _, socket = plug.target.partition(".")
+        owner, socket = split_socket(plug.target)
         if owner in trees and socket == COMPLETE:
             notes.add(
                 f"{path}.to", f"{plug.target} receives the result of {owner}", f"-> {owner}.start"
@@ -188,7 +189,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
 
 def _check_tree(name: str, tree: Node, sockets: Sequence[str], notes: Notes) -> None:
     path = f"processors.{name}.steps"
-    for socket in sorted(called for called in _step_sockets(tree) if "/" not in called):
+    for socket in sorted(called for called in _step_sockets(tree) if not has_network(called)):
         if socket not in sockets:
             notes.add(path, f'there is no socket "{socket}"', notes.hint(socket, sockets))
     if max(depth for depth, _ in nodes(tree)) > DEEPEST:

@@ -14,6 +14,7 @@ from itertools import count
 
 from msgspec import structs
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
 
@@ -23,7 +24,7 @@ _Ends = tuple[str, ...]
 def wait_all_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
     """Return the sockets with `wait: all`."""
     return {
-        f"{processor.name}.{socket.name}"
+        socket_name(processor.name, socket.name)
         for processor in processors
         for socket in processor.sockets
         if socket.wait_all

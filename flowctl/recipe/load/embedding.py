@@ -12,8 +12,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from msgspec import json, structs
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import address_of, processor_of, short_name_of, socket_name
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.networks.embedding import declared_spec, owner
+from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.model.networks.nodes import REJECTING, ProcessorType
@@ -40,23 +41,30 @@ class OpenSockets:
         self._types = {processor.name: processor.type for processor in processors}
         steps, fed = called_sockets(processors), {plug.target for plug in plugs}
         feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
-        starts = {f"{processor.name}.{START}" for processor in processors if processor.canvas}
-        ends = {f"{processor.name}.{COMPLETE}" for processor in processors if processor.canvas}
+        starts = {
+            socket_name(processor.name, START) for processor in processors if processor.canvas
+        }
+        ends = {
+            socket_name(processor.name, COMPLETE) for processor in processors if processor.canvas
+        }
         names = [
-            f"{processor.name}.{socket.name}"
+            socket_name(processor.name, socket.name)
             for processor in processors
             for socket in processor.sockets
         ]
         self.entries = [
             name
             for name in names
-            if name not in fed | steps | ends and self._types[owner(name)] is not ProcessorType.DATA
+            if name not in fed | steps | ends
+            and self._types[processor_of(name)] is not ProcessorType.DATA
         ]
         """The sockets that values enter by."""
         self.exits = [name for name in names if name not in feeding | (steps - fed) | starts]
         """The sockets whose results leave the network."""
         self._ways = Ways(processors, plugs)
-        self._data = {name for name in names if self._types[owner(name)] is ProcessorType.DATA}
+        self._data = {
+            name for name in names if self._types[processor_of(name)] is ProcessorType.DATA
+        }
         self._starts = starts
 
     def find_sockets(self, name: str, others: Mapping[str, str]) -> list[str]:
@@ -64,12 +72,12 @@ class OpenSockets:
         known = dict.fromkeys((*self.entries, *self.exits))
         if name in others:
             return [others[name]] if others[name] in known else []
-        return [socket for socket in known if socket.partition(".")[2] == name]
+        return [socket for socket in known if short_name_of(socket) == name]
 
     def names(self) -> list[str]:
         """Return the names of all open sockets, without their processors."""
         known = dict.fromkeys((*self.entries, *self.exits))
-        return list(dict.fromkeys(socket.partition(".")[2] for socket in known))
+        return list(dict.fromkeys(short_name_of(socket) for socket in known))
 
     def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
         """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
@@ -87,7 +95,7 @@ class OpenSockets:
         return sorted(
             name
             for name in passed - handled
-            if kind is PlugKind.ERROR or self._types[owner(name)] in senders
+            if kind is PlugKind.ERROR or self._types[processor_of(name)] in senders
         )
 
     def strangers(
@@ -125,7 +133,9 @@ class Part:
     def processors(self, present: Mapping[str, ProcessorSpec]) -> Iterator[ProcessorSpec]:
         """Yield the copies; `present` are those that the database contains."""
         names = {
-            f"{processor.name}.{socket.name}": self._here(f"{processor.name}.{socket.name}")
+            socket_name(processor.name, socket.name): self._here(
+                socket_name(processor.name, socket.name)
+            )
             for processor in self._processors
             for socket in processor.sockets
         }
@@ -166,7 +176,11 @@ class Part:
         """Return the name of a copied plug, from which `naming.named_target` derives what functions call it."""
         name = plug_name(plug)
         # The name of a plug that gathers may begin with a former name of its source.
-        source = f"{owner(name)}.{plug.source.partition('.')[2]}" if plug.gather else plug.source
+        source = (
+            socket_name(processor_of(name), short_name_of(plug.source))
+            if plug.gather
+            else plug.source
+        )
         # A socket that waits for all its plugs receives the values in the order of their names.
         if is_argument or name.startswith(f"{source}-"):
             return self._here(name)
@@ -180,12 +194,14 @@ class Part:
         """
         names = {socket: word for word, socket in self.user.open_sockets.items()}
         for socket in (*self._open.entries, *self._open.exits):
-            word = socket.partition(".")[2]
+            word = short_name_of(socket)
             is_clear = self._open.find_sockets(word, self.user.open_sockets) == [socket]
             names.setdefault(socket, word if is_clear else socket.replace(".", "-"))
         chosen = {word: socket for socket, word in names.items()}
         self.user = structs.replace(self.user, open_sockets=chosen)
-        return {f"{self.user.name}.{word}": self._here(socket) for word, socket in chosen.items()}
+        return {
+            socket_name(self.user.name, word): self._here(socket) for word, socket in chosen.items()
+        }
 
     def entries(self) -> dict[str, str]:
         """Return the copied sockets that values enter by, by their names for plugs."""
@@ -197,7 +213,7 @@ class Part:
 
     def find(self, end: str, path: str, notes: Notes) -> str:
         """Return the open socket that the end of a plug means; report if there is not exactly one."""
-        name = end.partition(".")[2]
+        name = short_name_of(end)
         found = self._open.find_sockets(name, self.user.open_sockets)
         if len(found) == 1:
             return found[0]
@@ -235,9 +251,9 @@ class Part:
 
     def entry(self, end: str) -> str:
         """Return the entry that the end of a plug means, by its name in its network; empty if it is none."""
-        name = end.partition(".")[2]
+        name = short_name_of(end)
         found = self._open.find_sockets(name, self.user.open_sockets)
-        is_entry = owner(end) == self.user.name and len(found) == 1
+        is_entry = processor_of(end) == self.user.name and len(found) == 1
         return found[0] if is_entry and found[0] in self._open.entries else ""
 
     def used_entries(self, plugs: Sequence[PlugSpec], outside: Collection[str]) -> set[str]:
@@ -297,7 +313,9 @@ def expand_networks(
     repeated = _repeated_carriers(spec.plugs, parts, wait_all_sockets(spec.processors))
     for path, plug in zip(paths, spec.plugs, strict=True):
         ends = [
-            owner(end) for end in (plug.source, plug.target, plug.gather) if owner(end) in parts
+            processor_of(end)
+            for end in (plug.source, plug.target, plug.gather)
+            if processor_of(end) in parts
         ]
         if ends:
             outer[ends[0]].append(plug)
@@ -326,7 +344,7 @@ def _repeated_carriers(
     """Return the names of the carriers that would deliver a value twice: equal plugs from entries share an exit."""
     names = defaultdict[tuple[str, bytes], list[str]](list)
     for plug in plugs:
-        part = parts.get(owner(plug.source))
+        part = parts.get(processor_of(plug.source))
         if part and part.entry(plug.source) and plug.target not in waiting:
             twins = [other for other in plugs if other.source == plug.source]
             # Plugs from one entry that differ only in their names are meant to deliver twice.
@@ -417,7 +435,9 @@ def _loop(network: str, used: str, networks: Networks) -> list[str]:
 
 def carriers(path: str, plug: PlugSpec, parts: Mapping[str, Part], notes: Notes) -> list[PlugSpec]:
     """Return the plugs that carry out a declared one: several if results leave a network in several places."""
-    begin, end, start = (parts.get(owner(name)) for name in (plug.source, plug.target, plug.gather))
+    begin, end, start = (
+        parts.get(processor_of(name)) for name in (plug.source, plug.target, plug.gather)
+    )
     if not (begin or end or start):
         return [plug]
     sources = begin.sources(plug, f"{path}.from", notes) if begin else [plug.source]
@@ -442,7 +462,10 @@ def _check_names(spec: NetworkSpec, copies: Sequence[ProcessorSpec], notes: Note
     names = Counter(processor.name for processor in (*spec.processors, *copies))
     for copy in copies:
         if names[copy.name] > 1 and copy.original:
-            original, user = f"{copy.original.network}/{copy.original.name}", copy.original.user
+            original, user = (
+                address_of(copy.original.network, copy.original.name),
+                copy.original.user,
+            )
             message = f"the copy of {original} needs the name {copy.name}, which is in use"
             notes.add(f"processors.{user}", message, f"rename processor {user}")
 
@@ -469,15 +492,15 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     Raises:
         NotFound: that network has no entry of this name, or several.
     """
-    user = next((item for item in spec.processors if item.name == owner(name)), None)
+    user = next((item for item in spec.processors if item.name == processor_of(name)), None)
     if user is None or not user.network:
         return None
-    sockets, own = _copied_sockets(spec, user.name), name.partition(".")[2]
+    sockets, own = _copied_sockets(spec, user.name), short_name_of(name)
     others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
     found = sockets.find_sockets(own, others) if own else sockets.entries
     found = [socket for socket in found if socket in sockets.entries]
     if len(found) != 1:
-        known = ", ".join(f"{user.name}.{word}" for word in sockets.names())
+        known = ", ".join(socket_name(user.name, word) for word in sockets.names())
         raise NotFound("socket", name, remedy=f"open sockets of network {user.network}: {known}")
     return found[0], tuple(sockets.exit_sockets(found[0]))
 
@@ -487,7 +510,7 @@ def exits(spec: NetworkSpec, socket: str) -> tuple[str, ...] | None:
 
     None if values do not enter such a network by it.
     """
-    copy = next((item for item in spec.processors if item.name == owner(socket)), None)
+    copy = next((item for item in spec.processors if item.name == processor_of(socket)), None)
     if copy is None or copy.original is None:
         return None
     sockets = _copied_sockets(spec, copy.original.user)
@@ -498,5 +521,9 @@ def _copied_sockets(spec: NetworkSpec, user: str) -> OpenSockets:
     """Return the open sockets of the copies that work for the processor `user`."""
     copies = [item for item in spec.processors if item.original and item.original.user == user]
     inside = {copy.name for copy in copies}
-    plugs = [plug for plug in spec.plugs if {owner(plug.source), owner(plug.target)} <= inside]
+    plugs = [
+        plug
+        for plug in spec.plugs
+        if {processor_of(plug.source), processor_of(plug.target)} <= inside
+    ]
     return OpenSockets(copies, plugs)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import structs
 
+from flowctl.model.addresses import address_prefix, socket_prefix, with_processor
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.naming import plug_name
@@ -69,9 +70,9 @@ def with_own_steps(spec: ProcessorSpec, network: str) -> ProcessorSpec:
 
     Such steps remain valid if the network is renamed, and call the copy if it is copied.
     """
-    if f"{network}/" not in spec.canvas:
+    if address_prefix(network) not in spec.canvas:
         return spec
-    names = {name: name.removeprefix(f"{network}/") for name in called_sockets([spec])}
+    names = {name: name.removeprefix(address_prefix(network)) for name in called_sockets([spec])}
     return structs.replace(spec, canvas=write(rename_sockets(read(spec.canvas), names)))
 
 
@@ -121,5 +122,4 @@ def in_turn(names: Mapping[str, str], used: Iterable[str]) -> dict[str, str]:
 
 def renamed_socket(name: str, old: str, new: str) -> str:
     """Return the address of a socket; those of other processors and networks are kept."""
-    processor, dot, socket = name.partition(".")
-    return f"{new}.{socket}" if dot and processor == old else name
+    return with_processor(name, new) if name.startswith(socket_prefix(old)) else name

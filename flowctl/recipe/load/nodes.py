@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.declarations import declared_fields
 from flowctl.model.networks.flow import (
     PlugKind,
@@ -96,7 +97,10 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
     for path, plug in placed:
         check_ends(path, plug, known, notes)
     streams = {
-        f"{p.name}.{socket.name}" for p in processors for socket in p.sockets if socket.stream
+        socket_name(p.name, socket.name)
+        for p in processors
+        for socket in p.sockets
+        if socket.stream
     }
     for path, plug in placed:
         is_limited = plug.source in streams and plug.queue.max_length
@@ -110,8 +114,8 @@ def check_ends(
     path: str, plug: PlugSpec, processors: Mapping[str, ProcessorSpec], notes: Notes
 ) -> None:
     """Report what the types of the processors at the ends of a plug do not allow."""
-    source = processors.get(plug.source.partition(".")[0])
-    target = processors.get(plug.target.partition(".")[0])
+    source = processors.get(processor_of(plug.source))
+    target = processors.get(processor_of(plug.target))
     if source is not None and not source.network:
         _check_outbound(path, plug, source, notes)
     if target is not None:
@@ -242,7 +246,9 @@ def _check_outbound(path: str, plug: PlugSpec, source: ProcessorSpec, notes: Not
         )
     if source.type is not ProcessorType.ROUTER or plug.kind is not PlugKind.RESULT:
         return
-    socket = next((s for s in source.sockets if f"{source.name}.{s.name}" == plug.source), None)
+    socket = next(
+        (s for s in source.sockets if socket_name(source.name, s.name) == plug.source), None
+    )
     if not plug.route:
         notes.add(
             path, "the route of the router is missing", f'such as "{plug.source}:ROUTE -> ..."'
@@ -253,7 +259,9 @@ def _check_outbound(path: str, plug: PlugSpec, source: ProcessorSpec, notes: Not
 
 
 def _check_inbound(path: str, plug: PlugSpec, target: ProcessorSpec, notes: Notes) -> None:
-    socket = next((s for s in target.sockets if f"{target.name}.{s.name}" == plug.target), None)
+    socket = next(
+        (s for s in target.sockets if socket_name(target.name, s.name) == plug.target), None
+    )
     if target.type is ProcessorType.DATA:
         notes.add(f"{path}.to", f"{target.name} is a data processor, which has no input")
     if target.type is ProcessorType.APPROVAL and (plug.argument or plug.gather):

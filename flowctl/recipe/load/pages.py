@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.cluster.charts import CHARTS
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
@@ -57,6 +58,8 @@ def object_names(spec: NetworkSpec) -> dict[str, set[str]]:
     """Return the names of the objects of a network whose charts can be pinned, by kind."""
     return {
         "processor": {processor.name for processor in spec.processors},
-        "socket": {f"{p.name}.{socket.name}" for p in spec.processors for socket in p.sockets},
+        "socket": {
+            socket_name(p.name, socket.name) for p in spec.processors for socket in p.sockets
+        },
         "plug": set(map(plug_name, spec.plugs)),
     }

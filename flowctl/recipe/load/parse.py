@@ -15,6 +15,7 @@ import yaml
 from msgspec import structs
 
 from flowctl.errors import NotText, Problem, RecipeError
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.applications import Discover, with_applications, with_socket_names
 from flowctl.recipe.load.build import build, in_order
@@ -135,7 +136,7 @@ def resumed_sockets(recipe: str | Mapping[str, Any]) -> frozenset[str]:
         node = read_tree(recipe, Notes()) if "paused" in recipe else None
         return resumed_sockets(plain_value(node) if node else {})
     return frozenset(
-        f"{processor}.{name}"
+        socket_name(processor, name)
         for processor, values in (recipe.get("processors") or {}).items()
         for name, socket in (values.get("sockets") or {}).items()
         if isinstance(socket, Mapping) and socket.get("paused") is False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
 from flowctl.model.networks.limits import PartitionLimit, QueueLimits, RateScope
 from flowctl.recipe.syntax.diagnostics import Notes
@@ -21,7 +22,7 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
         for socket in (socket for socket in processor.sockets if socket.has_partitions):
             problems = list(_problems(processor, socket))
             if (limit := socket.limit) and limit.name:
-                own = f"{processor.name}.{socket.name}"
+                own = socket_name(processor.name, socket.name)
                 other, first = named.setdefault(limit.name, (own, limit))
                 if (limit.concurrency, limit.rate) != (first.concurrency, first.rate):
                     message = f'the limit "{limit.name}" has another concurrency or rate in {other}'

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Callable, Mapping, Sequence
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.syntax.diagnostics import Notes
@@ -90,7 +91,7 @@ def _check_processor(
         for key, name in [*places, *((f"routes.{r}", f) for r, f in socket.routes.items())]:
             function = module.find(name)
             if function:
-                found[f"{processor.name}.{socket.name}"] = function
+                found[socket_name(processor.name, socket.name)] = function
             elif ":" not in name and not module.may_have(name):
                 what = "object" if processor.type is ProcessorType.DATA else "function"
                 known = [other.name for other in module.functions]

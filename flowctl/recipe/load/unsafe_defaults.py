@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from flowctl.model.networks.embedding import declared_spec, owner
+from flowctl.model.addresses import processor_of, socket_name
+from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.load.wiring import reach
@@ -24,7 +25,9 @@ def _gather_warnings(spec: NetworkSpec) -> Iterator[str]:
     originals = {item.name: item.original for item in spec.processors if item.original}
     for plug in spec.plugs:
         if plug.gather and not plug.on_failure:
-            ends = [originals.get(owner(end)) for end in (plug.source, plug.target, plug.gather)]
+            ends = [
+                originals.get(processor_of(end)) for end in (plug.source, plug.target, plug.gather)
+            ]
             if ends[0] and all(end and end.user == ends[0].user for end in ends):
                 yield _gather_warning(plug, f"to its original in network {ends[0].network}")
 
@@ -38,7 +41,9 @@ def _gather_warning(plug: PlugSpec, place: str) -> str:
 
 def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
     """Yield a warning for each input that gets several lists of one generator, which looks like one list."""
-    waiting = {f"{p.name}.{s.name}" for p in spec.processors for s in p.sockets if s.wait_all}
+    waiting = {
+        socket_name(p.name, s.name) for p in spec.processors for s in p.sockets if s.wait_all
+    }
     lists = Counter(
         (plug.gather, plug.target, plug.argument)
         for plug in declared_spec(spec).plugs
@@ -59,7 +64,7 @@ def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
         inbound[plug.target].append(plug)
     for processor in spec.processors:
         for socket in processor.sockets:
-            name = f"{processor.name}.{socket.name}"
+            name = socket_name(processor.name, socket.name)
             if socket.join.has_rule:
                 continue
             arguments = defaultdict[str, list[PlugSpec]](list)

@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from flowctl.model.addresses import (
+    dead_queue,
+    has_network,
+    named_queue,
+    processor_of,
+    socket_name,
+    socket_prefix,
+    socket_queue,
+)
 from flowctl.model.calls.canvas import COMPLETE, START
-from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.limits import QueueLimits
-from flowctl.model.networks.naming import (
-    dead_queue,
-    leaves_network,
-    links_networks,
-    plug_name,
-    socket_queue,
-    target_place,
-)
+from flowctl.model.networks.naming import leaves_network, links_networks, plug_name, target_place
 from flowctl.recipe.load.schedules import check_timezone
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -31,11 +32,11 @@ Placed = Sequence[tuple[str, PlugSpec]]
 
 def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     """Report invalid plugs."""
-    sockets = {f"{p.name}.{s.name}": None for p in spec.processors for s in p.sockets}
+    sockets = {socket_name(p.name, s.name): None for p in spec.processors for s in p.sockets}
     # `embedding` checks the sockets of other networks, and the ways through them.
     networks = {processor.name for processor in spec.processors if processor.network}
     ends = (end for _, plug in placed for end in (plug.source, plug.target, plug.gather))
-    sockets |= {end: None for end in ends if owner(end) in networks}
+    sockets |= {end: None for end in ends if processor_of(end) in networks}
     whole = [(path, plug) for path, plug in placed if _has_ends(path, plug, sockets, notes)]
     _check_repeats(whole, notes)
     _check_queues(spec, placed, notes)
@@ -46,7 +47,7 @@ def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
 
 
 def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
-    joins = {f"{p.name}.{s.name}": s.join for p in spec.processors for s in p.sockets}
+    joins = {socket_name(p.name, s.name): s.join for p in spec.processors for s in p.sockets}
     for path, plug in placed:
         _check_delay(f"{path}.delay", plug, notes)
         if plug.on_failure and not plug.gather:
@@ -73,7 +74,7 @@ def _has_ends(path: str, plug: PlugSpec, sockets: Mapping[str, None], notes: Not
     missing = [
         (key, end)
         for key, end in (("from", plug.source), ("to", plug.target))
-        if end not in sockets and "/" not in end
+        if end not in sockets and not has_network(end)
     ]
     if links_networks(plug):
         _check_link(path, plug, notes)
@@ -86,7 +87,7 @@ def _has_ends(path: str, plug: PlugSpec, sockets: Mapping[str, None], notes: Not
 
 def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
     """Report what a plug between networks cannot be."""
-    if "/" in plug.source and leaves_network(plug):
+    if has_network(plug.source) and leaves_network(plug):
         message = "both ends are in other networks"
         notes.add(path, message, "write the plug into the recipe of one of them")
     if plug.gather:
@@ -99,11 +100,11 @@ def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
 
 
 def _report_missing(path: str, end: str, sockets: Mapping[str, None], notes: Notes) -> None:
-    processor = end.partition(".")[0]
+    processor = processor_of(end)
     if near := notes.near(end, sockets):
         hint = f'did you mean "{near}"?'
     else:
-        mine = [socket for socket in sockets if socket.startswith(f"{processor}.")]
+        mine = [socket for socket in sockets if socket.startswith(socket_prefix(processor))]
         hint = f"{processor} has {', '.join(mine[:12])}" if mine else _NO_SOCKETS
     notes.add(path, f'there is no socket "{end}"', hint)
 
@@ -135,10 +136,12 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     for processor in spec.processors:
         for socket in processor.sockets:
             queue = socket_queue(spec.name, processor.name, socket.name)
-            owners[queue] = owners[dead_queue(queue)] = f"socket {processor.name}.{socket.name}"
+            owners[queue] = owners[dead_queue(queue)] = (
+                f"socket {socket_name(processor.name, socket.name)}"
+            )
     edges = set()
     for path, plug in placed:
-        queue = f"{spec.name}.{plug_name(plug)}"
+        queue = named_queue(spec.name, plug_name(plug))
         owner = owners.setdefault(queue, "another plug")
         edge = (*_edge(plug), plug.name)
         if (queue in edges or owner.startswith("socket")) and edge not in edges:
@@ -154,7 +157,9 @@ _RENAME = "give the plug a different `name`"
 def completions(processors: Iterable[ProcessorSpec]) -> list[PlugSpec]:
     """Return the way from `start` to `complete` of each canvas, as if it were a plug."""
     return [
-        PlugSpec(source=f"{processor.name}.{START}", target=f"{processor.name}.{COMPLETE}")
+        PlugSpec(
+            source=socket_name(processor.name, START), target=socket_name(processor.name, COMPLETE)
+        )
         for processor in processors
         if processor.canvas
     ]

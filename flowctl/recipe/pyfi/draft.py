@@ -8,6 +8,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Any
 
+from flowctl.model.addresses import split_socket
 from flowctl.recipe.load.comments import Comments
 from flowctl.recipe.pyfi.section import Section
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
@@ -48,7 +49,7 @@ class ConversionDraft:
 
     def function(self, address: str) -> Function | None:
         """Return the function of a socket, if its code can be read here."""
-        processor, _, socket = address.partition(".")
+        processor, socket = split_socket(address)
         values = self.processors[processor]
         text = self.read_code(values["source"])
         if text is None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from flowctl.model.addresses import named_queue, split_socket
 from flowctl.recipe.load.wiring import cycles
 from flowctl.recipe.pyfi.draft import ConversionDraft, Values, valid_name
 from flowctl.recipe.pyfi.section import Section
@@ -24,7 +25,7 @@ def read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
             omitted.append(f"- {{{words}}} ({why})")
         else:
             draft.origins[path] = section.path
-            found[called] = plug | draft.queue(path, section, f"{draft.network}.{called}")
+            found[called] = plug | draft.queue(path, section, named_queue(draft.network, called))
             if called != name:
                 remedy = f'code that uses plugs["{name}"] must use plugs["{called}"]'
                 section.note("", f'its name is "{called}" now', remedy)
@@ -43,7 +44,7 @@ def _pair_by_arrival(draft: ConversionDraft, plugs: list[Values]) -> None:
     """Let the sockets whose arguments plugs fill combine values in the order of arrival, as PYFI does."""
     for plug in plugs:
         if "argument" in plug:
-            processor, _, socket = plug["to"].partition(".")
+            processor, socket = split_socket(plug["to"])
             draft.processors[processor]["sockets"][socket].setdefault("join", "zip")
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from urllib.parse import parse_qs, urlsplit
 
-from flowctl.model.networks.naming import socket_queue
+from flowctl.model.addresses import socket_name, socket_queue
 from flowctl.recipe.load.build import default_task
 from flowctl.recipe.pyfi.draft import ConversionDraft, Values, valid_name
 from flowctl.recipe.pyfi.section import Section
@@ -131,7 +131,7 @@ def _add_socket(
     if name in draft.sockets:
         other = draft.sockets[name]
         section.note("", f'there is another socket "{name}"', f"its plugs belong to {other}")
-    draft.sockets.setdefault(name, f"{processor}.{short}")
+    draft.sockets.setdefault(name, socket_name(processor, short))
     for part in (function, task, section):
         part.close(_SOCKET)
 

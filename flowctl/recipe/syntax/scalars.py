@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import has_network, split_name
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
 from flowctl.portable.tasks import tags
@@ -263,8 +264,8 @@ def address(text: str) -> str:
 
 def _end(text: str) -> str:
     """Return an end of a plug as written, which may be in another network."""
-    network, slash, socket = text.rpartition("/")
-    if slash and not re.fullmatch(NAME, network):
+    network, socket = split_name(text)
+    if has_network(text) and not re.fullmatch(NAME, network):
         raise ValueError(f'"{network}" cannot be the name of a network')
     address(socket)
     return text

@@ -11,6 +11,7 @@ from functools import cached_property
 
 from msgspec import structs
 
+from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.render.basics.columns import Pick, by_value, cells_of, columns_of, value_at
 from flowctl.render.basics.filters import EVERYTHING, Filter
 from flowctl.render.basics.table import Column, Document, Table
@@ -69,7 +70,11 @@ def board(table: Table) -> Board:
     rows = []
     for name, cells, document in zip(table.names, table.rows, table.items, strict=True):
         network = str(document.get("network") or "")
-        key = f"{network}/{name}" if network and not name.startswith(f"{network}.") else name
+        key = (
+            address_of(network, name)
+            if network and not name.startswith(queue_prefix(network))
+            else name
+        )
         seen[key] = seen.get(key, 0) + 1
         key = key if seen[key] == 1 else f"{key}#{seen[key]}"
         shown = tuple(cell if cell.isprintable() else printable(cell) for cell in cells)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from flowctl.model.addresses import short_name_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.values import MAX_LISTED_INPUT, Value
@@ -43,7 +44,7 @@ def call_lines(activity: Activity, width: int) -> list[Line]:
     for call in activity.calls:
         sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
         given = activity.inputs.get(call.id)
-        socket = f"{call.socket.partition('.')[2]} " * has_several
+        socket = f"{short_name_of(call.socket)} " * has_several
         text = _preview(given, width - _BEFORE - len(socket)) if given else str(call.status)
         what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
         took = "" if call.duration is None else duration(call.duration)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Failure
 from flowctl.model.summaries import FailureGroup
@@ -47,7 +48,9 @@ def failures(
 def explanations(found: Sequence[Explanation], now: datetime) -> Table:
     """Return explanations as a listing for programs."""
     fields = attributes(" ".join(Explanation.__struct_fields__))
-    return build("explanations", fields, found, now, name=lambda one: f"{one.network}/{one.socket}")
+    return build(
+        "explanations", fields, found, now, name=lambda one: address_of(one.network, one.socket)
+    )
 
 
 def explanation_text(found: Explanation) -> str:
@@ -55,7 +58,10 @@ def explanation_text(found: Explanation) -> str:
     counts = f"{count_text(found.failed, 'failed')}, {count_text(found.successful, 'successful')}"
     error = one_line(f"{found.type}: {found.error}".removesuffix(": "), 100)
     rows = [counts, *(row.text for row in cause_lines(found))]
-    return "\n  ".join([printable(f"{found.network}/{found.socket}  {error}"), *rows]) + "\n"
+    return (
+        "\n  ".join([printable(f"{address_of(found.network, found.socket)}  {error}"), *rows])
+        + "\n"
+    )
 
 
 def cause_lines(found: Explanation) -> list[Line]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from msgspec import structs
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.lines import Span
@@ -87,7 +88,7 @@ def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
             waited = wait(call, sent.get(call.id))
             before = found.get((call.plug, True), Hop(call.plug, True))
             found[call.plug, True] = _with(before, call, waited)
-        name = call.socket if sockets else call.socket.partition(".")[0]
+        name = call.socket if sockets else processor_of(call.socket)
         before = found.get((name, False), Hop(name, False, status=call.status))
         found[name, False] = _with(before, call, call.duration)
     return list(found.values())

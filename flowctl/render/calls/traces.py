@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 
+from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.portable.formats.references import references_in
@@ -45,7 +46,7 @@ def trace_text(
     sent, is_linked = send_times(values), len({call.network for call in values}) > 1
     lines, row = [], summarize_run(values)
     for branch in branches(values):
-        network = f"{branch.item.network}/" if is_linked else ""
+        network = address_prefix(branch.item.network) if is_linked else ""
         line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"
         line += _large(results.get(branch.item.id, b""))
         if branch.item.id in waits:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.library import LibraryEntry, Outdated
 from flowctl.recipe.load.dump import dump
@@ -62,7 +63,7 @@ def _functions(spec: ProcessorSpec) -> Iterator[tuple[str, Function | None]]:
     text = text_of(spec.source, None)
     module = functions(text[0], spec.source.module.partition(":")[2]) if text else None
     for socket in spec.sockets:
-        yield f"{spec.name}.{socket.name}", module.find(socket.task) if module else None
+        yield socket_name(spec.name, socket.name), module.find(socket.task) if module else None
 
 
 def short_entries(found: Sequence[LibraryEntry], now: datetime) -> Table:

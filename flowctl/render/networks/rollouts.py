@@ -7,6 +7,7 @@ from datetime import datetime
 from operator import attrgetter
 from typing import NamedTuple
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.evidence import Side, Sides
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.planning import rollout_reports
@@ -66,7 +67,7 @@ _SIDES = (
 
 def _sides(network: str, found: Sequence[Sides], now: datetime) -> Table:
     rows = [
-        _Row(f"{network}/{both.processor}@{side.version}", role, side)
+        _Row(f"{address_of(network, both.processor)}@{side.version}", role, side)
         for both in found
         for role, side in (("old", both.old), ("new", both.new))
     ]

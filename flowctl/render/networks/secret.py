@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Any
 
+from flowctl.model.addresses import address_of
 from flowctl.model.networks.secret import ListedSecret
 from flowctl.render.basics.table import Field, Table, build
 from flowctl.text.formatting import age
@@ -13,7 +14,9 @@ from flowctl.text.formatting import age
 
 def secrets(found: Sequence[ListedSecret], now: datetime) -> Table:
     """Return the table of secrets; their names can be used with `flowctl secret`."""
-    return build("secrets", _SECRETS, found, now, name=lambda item: f"{item.network}/{item.name}")
+    return build(
+        "secrets", _SECRETS, found, now, name=lambda item: address_of(item.network, item.name)
+    )
 
 
 def _format_updated(value: Any, now: datetime) -> str:

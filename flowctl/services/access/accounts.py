@@ -18,6 +18,7 @@ from flowctl.broker.rabbit.management.permissions import is_unlimited
 from flowctl.config.addresses import with_login
 from flowctl.config.contexts import DEFAULT, Context
 from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
+from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.access import DAEMONS, LIMITED, Account, Right, Role
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
@@ -209,7 +210,10 @@ def follow_processor(control: Control, network: str, name: str) -> None:
         found = [
             account
             for account in control.store.accounts.list_accounts()
-            if any(socket.startswith(f"{network}/{name}.") for socket in account.sockets)
+            if any(
+                socket.startswith(socket_prefix(address_of(network, name)))
+                for socket in account.sockets
+            )
         ]
         renew_permissions(control, found)
 

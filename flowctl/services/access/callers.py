@@ -8,6 +8,7 @@ from typing import TypeVar
 from msgspec import structs
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import network_in
 from flowctl.model.cluster.access import Account, Role, Token
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
@@ -33,9 +34,9 @@ def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
         raise InvalidInput("a caller needs sockets", remedy="add --socket NETWORK/PROCESSOR.SOCKET")
     places = [split(control, name) for text in names for name in text.split(",")]
     found = [control.store.flows.socket(name, network) for network, name in places]
-    return _with_sockets(login, [f"{socket.network}/{socket.name}" for socket in found])
+    return _with_sockets(login, [socket.address for socket in found])
 
 
 def _with_sockets(login: Login, sockets: Sequence[str]) -> Login:
-    networks = dict.fromkeys(name.partition("/")[0] for name in sockets)
+    networks = dict.fromkeys(network_in(name) for name in sockets)
     return structs.replace(login, sockets=tuple(dict.fromkeys(sockets)), networks=tuple(networks))

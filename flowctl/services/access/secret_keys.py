@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flowctl.errors import Malformed, Misconfigured, NotText, Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.networks.secret import Secret
 from flowctl.text import texts
 
@@ -38,7 +39,7 @@ class PrivateKeys:
         """
         from flowctl.config import encryption  # loads slowly, and most processors have no secrets
 
-        name = f"{secret.network}/{secret.name}"
+        name = address_of(secret.network, secret.name)
         private = None
         with suppress(Misconfigured):  # the file may have been repaired since
             private = _by_id(self._text, self._path).get(secret.key_id)

@@ -10,6 +10,7 @@ from msgspec import structs
 
 from flowctl.config import encryption
 from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import NetworkSpec
@@ -60,7 +61,7 @@ def set_value(
     except NotFound as error:
         error.remedy = "apply its recipe first; its processors wait for the secret"
         raise
-    return f"{network}/{name}", users
+    return address_of(network, name), users
 
 
 def encrypt(control: Control, network: str, name: str, value: str) -> Secret:
@@ -74,7 +75,7 @@ def encrypt(control: Control, network: str, name: str, value: str) -> Secret:
         network=network,
         name=name,
         key_id=key.id,
-        encrypted=encryption.encrypt(value, key.public_key, f"{network}/{name}"),
+        encrypted=encryption.encrypt(value, key.public_key, address_of(network, name)),
         version=1,
         updated_by=control.who or current_user(),
         updated_at=control.clock.now(),
@@ -136,7 +137,7 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
 def missing_secrets(control: Control, network: str) -> list[str]:
     """Return the full names of the secrets that processors of a network use and that have no value."""
     return [
-        f"{secret.network}/{secret.name}"
+        address_of(secret.network, secret.name)
         for secret in list_secrets(control, network)
         if secret.updated_at is None
     ]
@@ -154,13 +155,13 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
     stored = {item.name: item.used_by for item in list_secrets(control, network) if item.updated_at}
     if (users := stored.get(name)) and not force:
         raise Refused(
-            f"secret {network}/{name} is used by {plural(len(users), 'processor')}: {first_of(users)}",
+            f"secret {address_of(network, name)} is used by {plural(len(users), 'processor')}: {first_of(users)}",
             remedy="remove it from their recipe, or add --force; they cannot run without it",
         )
     _change_and_record(
         control, "rm", network, name, lambda: control.store.secrets.delete(network, name)
     )
-    return f"{network}/{name}"
+    return address_of(network, name)
 
 
 def new_key(control: Control) -> SecretKey:
@@ -194,7 +195,7 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
     def with_newest(secret: Secret) -> Secret:
         if secret.key_id == newest.id:
             return secret
-        value, place = private.decrypt(secret), f"{secret.network}/{secret.name}"
+        value, place = private.decrypt(secret), address_of(secret.network, secret.name)
         encrypted = encryption.encrypt(value, newest.public_key, place)
         return structs.replace(secret, key_id=newest.id, encrypted=encrypted)
 
@@ -202,7 +203,7 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
     if changed:
         message = f"{plural(len(changed), 'secret')} encrypted again"
         change_log.note(control, "update", REENCRYPT, (f"secret-key/{newest.id}",), message)
-    return newest.id, [f"{secret.network}/{secret.name}" for secret in changed]
+    return newest.id, [address_of(secret.network, secret.name) for secret in changed]
 
 
 def keys_for_hosts(control: Control) -> str:
@@ -234,7 +235,7 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
                 f'secret "{name}" has no value in this run',
                 remedy=f"set the environment variable {variables[name]}",
             )
-        _set_from_variable(control, f"{spec.name}/{name}", variables[name], value)
+        _set_from_variable(control, address_of(spec.name, name), variables[name], value)
 
 
 def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> list[str]:
@@ -253,7 +254,7 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
                     f'secret "{name}" keeps the value that was set for it, not {variable}'
                 )
         elif name in stored and value:
-            _set_from_variable(control, f"{spec.name}/{name}", variable, value)
+            _set_from_variable(control, address_of(spec.name, name), variable, value)
         elif name in stored:
             warnings.append(f'{variable} is not set, so secret "{name}" keeps its earlier value')
     return warnings
@@ -330,7 +331,7 @@ def _change_and_record(
         users = act()
         if control.author is None:
             return users, None
-        command = f"flowctl secret {verb} {network}/{name}"
+        command = f"flowctl secret {verb} {address_of(network, name)}"
         entry = change_log.entry_of(control, action, command, network)
         objects = (f"secret/{name}", *(f"processor/{user}" for user in users))
         return users, structs.replace(entry, objects=objects, result=f"secret {name} {done}")

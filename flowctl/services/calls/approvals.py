@@ -9,6 +9,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput, Malformed, Misconfigured, NotFound, Refused
+from flowctl.model.addresses import split_queue
 from flowctl.model.calls.approvals import (
     LINK_HEADER,
     LINK_TOKEN,
@@ -57,7 +58,8 @@ def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) 
 
 
 def _approval(call: HeldCall) -> Approval:
-    message, (network, _, socket) = call.message, call.socket.partition(".")
+    message = call.message
+    network, socket = split_queue(call.socket)
     return Approval(
         id=message.id, network=network, socket=socket, run_id=message.run_id, since=call.since,
         expires_at=call.due_at,

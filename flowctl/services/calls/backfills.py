@@ -48,7 +48,7 @@ class Backfill(Struct, frozen=True):
         return (
             f"{plural(self.forgotten, 'due time')} up to {self.due[self.forgotten - 1].isoformat()}"
             " may run a second time, because runs that old are not remembered;"
-            f" to stop the backfill: flowctl schedule pause {self.socket.network}/{self.socket.name}"
+            f" to stop the backfill: flowctl schedule pause {self.socket.address}"
         )
 
     @property

@@ -19,6 +19,7 @@ from flowctl.errors import (
     StateDenied,
     StateUnavailable,
 )
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at, unread
@@ -32,7 +33,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.values import BYTES, JSON
 from flowctl.model.ids import CallId, RunId, alone, is_id
-from flowctl.model.networks.embedding import EntrySocket, owner
+from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.references import LARGE, MARK, SIGN
@@ -384,7 +385,7 @@ def refuse_unrecorded(control: Control, socket: Socket) -> None:
             the socket is an entry of.
     """
     exits = socket.exits if isinstance(socket, EntrySocket) else ()
-    for name in dict.fromkeys((socket.processor, *map(owner, exits))):
+    for name in dict.fromkeys((socket.processor, *map(processor_of, exits))):
         track = control.store.flows.processor(name, socket.network).spec.track
         if track is not Track.ALL:
             raise Refused(

@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
@@ -102,7 +103,7 @@ def _attempts(call: Call, stored: list[str | None]) -> list[Attempt]:
 
 def _task_of(control: Control, call: Call) -> str:
     with suppress(NotFound):
-        return sockets.find(control, f"{call.network}/{call.socket}").spec.task
+        return sockets.find(control, address_of(call.network, call.socket)).spec.task
     return ""
 
 

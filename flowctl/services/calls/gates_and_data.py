@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import socket_name, socket_prefix
 from flowctl.model.calls.messages import Payload
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
@@ -37,7 +38,7 @@ def set_gate(control: Control, address: str, *, closed: bool) -> Processor:
         control,
         found.network,
         word,
-        f"flowctl gate {word} {found.network}/{found.name}",
+        f"flowctl gate {word} {found.address}",
         lambda: control.store.flows.set_gate(found.network, found.name, closed=closed),
         changes=[found.name],
     )
@@ -63,7 +64,7 @@ def gates(control: Control, network: str = "") -> list[GateRow]:
 
 
 def _entries(control: Control, gate: Processor) -> list[str]:
-    flows, prefix = control.store.flows, f"{gate.name}."
+    flows, prefix = control.store.flows, socket_prefix(gate.name)
     direct = [socket.queue for socket in flows.sockets(gate.network, gate.name)]
     plugs = flows.plugs(gate.network)
     return direct + [plug.queue for plug in plugs if plug.spec.target.startswith(prefix)]
@@ -133,7 +134,7 @@ def add_object(
     spec = SocketSpec(name=name, task="" if inline else task or name, inline=inline)
     change = network_edits.with_socket(found.name, spec)
     network_edits.carry_out(control, network_edits.edit(control, found.network, change))
-    return f"{found.name}.{name}"
+    return socket_name(found.name, name)
 
 
 def _data(control: Control, address: str) -> Processor:

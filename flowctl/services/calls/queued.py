@@ -13,6 +13,7 @@ from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
+from flowctl.model.addresses import is_trash, network_of, queue_prefix
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
@@ -23,7 +24,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, is_id
-from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import waiting
@@ -133,7 +133,7 @@ def _timer_of(control: Control, call_id: str) -> Timer | None:
     timer = stored_calls.timer_of(control, call_id)
     if timer is not None:
         with suppress(Denied):
-            control.may_read_messages(queues.network_of(timer.queue))
+            control.may_read_messages(network_of(timer.queue))
             return stored_calls.timer_of(control, call_id, with_payload=True)
     return timer
 
@@ -227,7 +227,7 @@ def _await_record(control: Control, name: str, timeout: float) -> Call | None:
 
 def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | None) -> QueuedCall:
     message = place.message
-    network = row.network if row else place.queue.partition(".")[0]
+    network = row.network if row else network_of(place.queue)
     socket = _socket(control, place.queue, row, network)
     status, why = _status_in_queue(control, place, row, network, socket)
     failure = None
@@ -246,7 +246,7 @@ def _socket(control: Control, queue: str, row: QueueRow | None, network: str) ->
         return row.owner
     plugs = control.store.flows.plugs(network)
     target = next((plug.spec.target for plug in plugs if plug.queue == queue), "")
-    return target or queue.removeprefix(f"{network}.")
+    return target or queue.removeprefix(queue_prefix(network))
 
 
 def _status_in_queue(

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import processor_of, queue_of, short_name_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     COMPLETE,
@@ -23,7 +24,6 @@ from flowctl.model.calls.canvas import (
 from flowctl.model.calls.messages import INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, alone
-from flowctl.model.networks.embedding import owner
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.approvals import PROCESSOR as APPROVALS
 from flowctl.services.control import Control
@@ -84,9 +84,7 @@ def refuse_left_steps(control: Control, call: Call) -> None:
     for step in left_steps(control, [call]):
         if _has_type(step, REMOVED):
             reason = "was removed"
-            remedy = (
-                f"restore the socket, or: flowctl queue move {step.network}.{step.socket} SOCKET"
-            )
+            remedy = f"restore the socket, or: flowctl queue move {queue_of(step.network, step.socket)} SOCKET"
         else:
             reason = "was purged"
             remedy = "restore its message, if `flowctl queue trash` lists it"
@@ -255,7 +253,7 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
     found = {call.id: call.id for call in calls if "." not in call.socket}
     found |= _returned_canvases(control, calls)
-    ends = [call for call in calls if call.socket.partition(".")[2] in (START, COMPLETE)]
+    ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
     if not ends:
         return found
     processors = control.store.flows.processors()
@@ -265,7 +263,7 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     present = renamed_queues.present_sockets(control, ends)
     for call in ends:
         network, socket = present[call.id]
-        if (network, owner(socket)) not in known:
+        if (network, processor_of(socket)) not in known:
             continue
         if socket.endswith(f".{START}"):
             found[call.id] = call.id

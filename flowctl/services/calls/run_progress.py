@@ -12,6 +12,7 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
+from flowctl.model.addresses import place_of, processor_of, queue_of, socket_queue, split_queue
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
@@ -20,7 +21,7 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug, PlugKind, Track
-from flowctl.model.networks.naming import socket_queue, target_place
+from flowctl.model.networks.naming import target_place
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued
 from flowctl.services.calls.missing_calls import MissingCall
@@ -133,7 +134,7 @@ class RunProgress:
         sent: defaultdict[str, list[str]] = defaultdict(list)
         for call in found:
             if call.status is CallStatus.QUEUED and call.parent and not call.plug:
-                sent[socket_queue(call.network, *call.socket.split(".", 1))].append(call.id)
+                sent[queue_of(call.network, call.socket)].append(call.id)
         count = sum(map(self._is_unfinished, found))
         if not self._is_awaited:
             delayed = (stored_calls.find_delayed(self._control, *item) for item in sent.items())
@@ -196,9 +197,9 @@ def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, 
     recorded = {(own.network, own.name) for own in processors if own.spec.track is Track.ALL}
     places = renamed_queues.present_sockets(control, [c for c in failed if c.id in retried])
     return {
-        CallId(id_): f"{network}.{socket}"
+        CallId(id_): queue_of(network, socket)
         for id_, (network, socket) in places.items()
-        if (network, socket.partition(".")[0]) in recorded
+        if (network, processor_of(socket)) in recorded
     }
 
 
@@ -214,7 +215,7 @@ def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
     for plug in flows.plugs():
         if (*_source_place(plug), plug.spec.kind is PlugKind.ERROR) in sources:
             network, socket = target_place(plug.network, plug.spec)
-            targets.add((network, socket.partition(".")[0]))
+            targets.add((network, processor_of(socket)))
     return sorted(
         processor.name
         for processor in flows.processors()
@@ -233,14 +234,14 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, s
     relayed = {call.parent for call in found if call.plug == RESULT_PLUG}
     unrelayed = [call for call in _composing(found) if call.id not in relayed]
     places = renamed_queues.present_sockets(control, unrelayed).values()
-    if returning := sorted({place for place in places if ".".join(place) in names}):
+    if returning := sorted({place for place in places if queue_of(*place) in names}):
         return returning  # the outcome of a composition has yet to reach the plugs of its task
     used, plugs = {call.plug for call in found}, control.store.flows.plugs()
     plugs = [plug for plug in plugs if plug.queue in names]
     if not any(call.failure for call in found):
         plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
     unused = [plug for plug in plugs if plug.name not in used]
-    others = [name.partition(".")[::2] for name in names if name.endswith(f".{COMPLETE}")]
+    others = [split_queue(name) for name in names if name.endswith(f".{COMPLETE}")]
     return sorted(
         {target_place(plug.network, plug.spec) for plug in unused or plugs} or set(others)
     )
@@ -279,7 +280,7 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
     }
 
     def is_recorded(network: str, socket: str) -> bool:
-        spec = specs.get((network, socket.partition(".")[0]))
+        spec = specs.get((network, processor_of(socket)))
         return spec is not None and spec.track is Track.ALL
 
     plugs = [plug for plug in flows.plugs() if _source_place(plug) in senders]
@@ -288,11 +289,11 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
         # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
         used = {call.plug for call in found}
         recorded = [plug for plug in recorded if plug.name not in used]
-    processors = {(network, socket.partition(".")[0]) for network, socket in senders}
+    processors = {(network, processor_of(socket)) for network, socket in senders}
     canvases = [place for place in processors & specs.keys() if specs[place].canvas]
     ends = {socket_queue(*place, COMPLETE) for place in canvases}
     composing = renamed_queues.present_sockets(control, _composing(found)).values()
-    ends |= {".".join(place) for place in composing if is_recorded(*place)}
+    ends |= {queue_of(*place) for place in composing if is_recorded(*place)}
     return {plug.queue for plug in recorded} | ends
 
 
@@ -304,5 +305,4 @@ def _composing(found: Sequence[Call]) -> list[Call]:
 
 
 def _source_place(plug: Plug) -> tuple[str, str]:
-    other, _, socket = plug.spec.source.rpartition("/")
-    return other or plug.network, socket
+    return place_of(plug.network, plug.spec.source)

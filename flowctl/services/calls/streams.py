@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.embedding import EntrySocket
@@ -100,7 +101,7 @@ class StreamReader:
         if not self.position and answer.failure is None:
             with suppress(NotFound):
                 call = calls.find(self._control, answer.id)
-                socket = sockets.find(self._control, f"{call.network}/{call.socket}")
+                socket = sockets.find(self._control, address_of(call.network, call.socket))
                 check_readable(self._control, socket)
         return answer
 

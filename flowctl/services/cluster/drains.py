@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import timedelta
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.states import Desired, WorkerStatus
 from flowctl.planning import findings
@@ -28,7 +29,7 @@ def describe_left_files(control: Control, agent: Agent) -> str:
     leaving = {(item.network, item.processor) for item in deployments if not item.pinned}
     networks = {network for network, _ in leaving} & networks_with_files(agent)
     processors = [
-        f"{item.network}/{item.name}"
+        item.address
         for item in control.store.flows.processors()
         if (item.network, item.name) in leaving and item.network not in networks
         if has_state_on_host(item.spec) and not item.spec.host
@@ -81,7 +82,10 @@ def _why_all_stay(control: Control, agent: Agent, left: Sequence[Deployment]) ->
     layout = Layout(control.store.fleet.snapshot())
     if any(_is_changing(layout, item) for item in left):
         return []
-    return [f"{item.network}/{item.name} stays {notes[item.network, item.name]}" for item in left]
+    return [
+        f"{address_of(item.network, item.name)} stays {notes[item.network, item.name]}"
+        for item in left
+    ]
 
 
 def _is_changing(layout: Layout, deployment: Deployment) -> bool:

@@ -81,7 +81,7 @@ def _change_and_record(
     changes: Changes | Sequence[str],
 ) -> T:
     """Change a processor and write the entry; that of a copy, which no recipe contains, cannot be undone."""
-    network, command = found.network, f"flowctl {verb} {found.network}/{found.name}{amount}"
+    network, command = found.network, f"flowctl {verb} {found.address}{amount}"
     if found.spec.original is None:
         return change_log.record_network_change(
             control, network, verb, command, act, changes=changes
@@ -112,7 +112,7 @@ def restart(control: Control, address: str) -> Processor:
             control, found.network, "restart", command, act, changes=(), restarted=found.name
         )
 
-    command = f"flowctl restart {found.network}/{found.name}"
+    command = f"flowctl restart {found.address}"
     return restart_with_latest(control, [found], command, restart_and_record)
 
 

@@ -27,7 +27,7 @@ def request(control: Control, socket: Socket, desired: Desired) -> Socket:
     control.refuse_readonly()
     control.may_write(Right.OPERATE, socket.network)
     verb = "pause" if desired is Desired.PAUSED else "resume"
-    command = f"flowctl {verb} {socket.network}/{socket.name}"
+    command = f"flowctl {verb} {socket.address}"
 
     def work() -> tuple[Socket, Entry | None]:
         before = requested_status(control.store.flows.socket(socket.name, socket.network))

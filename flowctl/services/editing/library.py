@@ -16,6 +16,7 @@ from msgspec.structs import fields, replace
 
 from flowctl import recipe as recipe_package
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of, processor_of, with_processor
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Processor, ProcessorSpec, SourceKind
 from flowctl.model.networks.library import LibraryEntry, Origin, Outdated, origin
@@ -171,7 +172,7 @@ def add_command(name: str, network: str, chosen: Sequence[str]) -> str:
     >>> add_command("rows", "shop", ["parse", "store"])
     'flowctl library add rows shop/parse shop/store'
     """
-    return " ".join(["flowctl library add", name, *(f"{network}/{item}" for item in chosen)])
+    return " ".join(["flowctl library add", name, *(address_of(network, item) for item in chosen)])
 
 
 def _last_used(control: Control, name: str) -> int:
@@ -192,7 +193,7 @@ def _within(concurrency: int, scale: Scale) -> int:
 
 def _ends(plug: PlugSpec) -> set[str]:
     """Return the processors that a plug refers to."""
-    return {end.partition(".")[0] for end in (plug.source, plug.target, plug.gather) if end}
+    return {processor_of(end) for end in (plug.source, plug.target, plug.gather) if end}
 
 
 def delete(control: Control, name: str) -> int:
@@ -302,8 +303,8 @@ def _replug(plug: PlugSpec, names: Mapping[str, str], used: set[str]) -> PlugSpe
 
 
 def _address(socket: str, names: Mapping[str, str]) -> str:
-    processor, dot, own = socket.partition(".")
-    return f"{names.get(processor, processor)}{dot}{own}"
+    processor = processor_of(socket)
+    return with_processor(socket, names.get(processor, processor))
 
 
 def find_outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
@@ -315,9 +316,7 @@ def find_outdated(control: Control, found: Iterable[Processor] | None = None) ->
     ]
     newest = {entry.name: entry.version for entry in (list_entries(control) if made else ())}
     return [
-        Outdated(
-            address=f"{item.network}/{item.name}", origin=origins, newest=newest[origins.entry]
-        )
+        Outdated(address=item.address, origin=origins, newest=newest[origins.entry])
         for item, origins in made
         if newest.get(origins.entry, 0) > origins.version
     ]

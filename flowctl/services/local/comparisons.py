@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of, address_prefix, socket_name
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.comparisons import (
     LARGEST_SAMPLE,
@@ -100,11 +101,11 @@ def _check(control: Control, specs: Sequence[NetworkSpec], request: Request) -> 
     if request.since >= control.clock.now():
         raise InvalidInput("the period of recorded calls is empty", remedy="write 24h or 7d")
     names = [
-        f"{prefix}{processor.name}.{socket.name}"
+        prefix + socket_name(processor.name, socket.name)
         for spec in specs
         for processor in filter(changed_functions.has_functions, spec.processors)
         for socket in processor.sockets
-        for prefix in ("", f"{spec.name}/")
+        for prefix in ("", address_prefix(spec.name))
     ]
     for name in request.sockets:
         if name not in names:
@@ -177,9 +178,11 @@ class _Network:
         return found | ({"variables"} if variables else set())
 
     def _select(self, new: ProcessorSpec, spec: SocketSpec) -> _Socket | None:
-        name, old, request = f"{new.name}.{spec.name}", self._old.get(new.name), self._request
+        name = socket_name(new.name, spec.name)
+        old = self._old.get(new.name)
+        request = self._request
         changed = changed_functions.changed_parts(old, new, spec, edited := self._edited(new))
-        is_named = not {name, f"{self._name}/{name}"}.isdisjoint(request.sockets)
+        is_named = not {name, address_of(self._name, name)}.isdisjoint(request.sockets)
         if not (changed or is_named):
             return None
         report = SocketComparison(socket=name, changed=changed, named=is_named)

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 from flowctl.config.settings import Settings
 from flowctl.errors import FlowError
+from flowctl.model.addresses import dead_queue, socket_queue
 from flowctl.model.calls.messages import Payload
-from flowctl.model.networks.naming import dead_queue, socket_queue
 from flowctl.model.states import ProcessorStatus
 from flowctl.services import waiting
 from flowctl.services.calls import calls

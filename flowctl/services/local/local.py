@@ -22,6 +22,7 @@ from typing import IO
 from msgspec.structs import replace
 
 from flowctl.errors import FlowError, Refused, TimedOut
+from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.tickets import issue
 from flowctl.model.ids import CallId, RunId, new_id
@@ -111,7 +112,7 @@ def _begin(
     feeds = run_recipe.feeds(spec, given) or _fires(spec)
     found = []
     for feed in feeds:
-        socket = sockets.find(control, f"{spec.name}/{feed.socket}")
+        socket = sockets.find(control, address_of(spec.name, feed.socket))
         around = replays.collectors_around(control, socket) if is_trial else []
         schedule = socket.spec.schedule
         due = due_text(schedule, control.clock.now()) if schedule else ""
@@ -134,7 +135,7 @@ def _fires(spec: NetworkSpec) -> list[SocketInputs]:
     """Return one call for each schedule: a recipe with only schedules runs once."""
     return [
         SocketInputs(
-            socket=f"{processor.name}.{socket.name}",
+            socket=socket_name(processor.name, socket.name),
             payloads=(Payload(body=socket.schedule.payload.encode()),),
         )
         for processor in spec.processors

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flowctl.errors import Misconfigured, NotFound, TooLarge
+from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, ComparedCall, Effect
@@ -40,7 +41,7 @@ def choose(
     samples = [
         control.store.call_samples.draw(
             CallFilter(
-                network=network, processor=name.partition(".")[0], socket=name, since=since,
+                network=network, processor=processor_of(name), socket=name, since=since,
                 status=(CallStatus.FINISHED, CallStatus.FAILED),
             ),
             size,
@@ -73,7 +74,9 @@ class SampleWriter:
         self._control, self._homes = control, homes
         self._socket, self._seconds = socket, seconds
         specs = {
-            f"{item.name}.{own.name}": own for item in applied.processors for own in item.sockets
+            socket_name(item.name, own.name): own
+            for item in applied.processors
+            for own in item.sockets
         }
         self._is_stream = specs[socket].stream
         self._has_schedules = any(own.schedule for own in specs.values())

@@ -16,6 +16,7 @@ from pprint import pformat
 from flowctl import decoding
 from flowctl.config.paths import expand
 from flowctl.errors import InvalidInput, Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
@@ -95,7 +96,9 @@ def write_test(
             remedy=f"flowctl try RECIPE --from {call.id} runs it",
         )
     loaded = _recipe(recipe or control.store.flows.network(network).recipe, network, file)
-    _create(file, source(found, f"{network}/{socket}", self_contained(control, given), loaded))
+    _create(
+        file, source(found, address_of(network, socket), self_contained(control, given), loaded)
+    )
     doubt = "" if _is_caused_by_input(found) else "; no input stands out, so the test may pass"
     error = printable(f"{found.type} in {socket}")
     return f"wrote {file} with the real input of call {call.id} ({error}){doubt}\nrun it: pytest {shlex.quote(str(file))}"

@@ -17,6 +17,7 @@ from msgspec import Struct, structs
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, TimedOut
+from flowctl.model.addresses import address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
@@ -174,7 +175,7 @@ def sources(spec: NetworkSpec) -> list[str]:
     """Return the start sockets, which have no incoming plugs; without inputs they receive null."""
     fed = {plug.target for plug in inner_plugs(spec)} | canvases.called_sockets(spec.processors)
     fed |= {
-        f"{processor_spec.name}.{COMPLETE}"
+        socket_name(processor_spec.name, COMPLETE)
         for processor_spec in spec.processors
         if processor_spec.canvas
     }
@@ -182,7 +183,7 @@ def sources(spec: NetworkSpec) -> list[str]:
         name
         for processor in spec.processors
         for socket in processor.sockets
-        if (name := f"{processor.name}.{socket.name}") not in fed and socket.schedule is None
+        if (name := socket_name(processor.name, socket.name)) not in fed and socket.schedule is None
     ]
 
 
@@ -195,14 +196,14 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
     fed = {feed.socket for feed in given} | {plug.target for plug in plugs}
     feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
     patterns = [processor_spec.name for processor_spec in spec.processors if processor_spec.canvas]
-    fed |= {f"{name}.{COMPLETE}" for name in patterns if f"{name}.{START}" in fed}
+    fed |= {socket_name(name, COMPLETE) for name in patterns if socket_name(name, START) in fed}
     feeding |= canvases.called_sockets(spec.processors) - fed
-    feeding |= {f"{name}.{START}" for name in patterns}
+    feeding |= {socket_name(name, START) for name in patterns}
     return [
         name
         for processor in spec.processors
         for socket in processor.sockets
-        if (name := f"{processor.name}.{socket.name}") not in feeding
+        if (name := socket_name(processor.name, socket.name)) not in feeding
     ]
 
 
@@ -273,7 +274,7 @@ def execute(
     run_id = RunId(new_id())
     seeds = sum(len(feed.payloads) for feed in begun)
     for feed in begun:
-        target = sockets.find(control, f"{recipe.spec.name}/{feed.socket}")
+        target = sockets.find(control, address_of(recipe.spec.name, feed.socket))
         calls.send(control, target, feed.payloads, SendOptions(run_id=run_id))
     count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
     seconds = control.clock.monotonic() - began
@@ -359,7 +360,7 @@ def read_results(
         results={name: found for name, found in results.items() if found},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),
-        undecided={socket.partition(".")[2]: count for socket, count in held.items()},
+        undecided={socket_of(socket): count for socket, count in held.items()},
         seconds=seconds,
     )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flowctl.model.addresses import has_network, processor_of
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.services import change_log
@@ -50,5 +51,5 @@ def _objects(spec: NetworkSpec, path: str) -> Iterator[str]:
     yield f"network/{spec.name}"
     for plug in spec.plugs:
         if path.startswith(f"plugs[{plug_name(plug)}]"):
-            own = (end for end in (plug.source, plug.target) if "/" not in end)
-            yield from (f"processor/{end.partition('.')[0]}" for end in own)
+            own = (end for end in (plug.source, plug.target) if not has_network(end))
+            yield from (f"processor/{processor_of(end)}" for end in own)

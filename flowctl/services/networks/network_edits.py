@@ -12,6 +12,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, NotFound, Problem, RecipeError, Refused
+from flowctl.model.addresses import socket_name, socket_prefix, split_socket
 from flowctl.model.networks.flow import (
     DeploymentSpec,
     NetworkSpec,
@@ -187,7 +188,7 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
         owner = _processor(network, processor)
         others = [item for item in owner.sockets if item.name != socket.name]
         present = next((item for item in owner.sockets if item.name == socket.name), None)
-        name = f"{processor}.{socket.name}"
+        name = socket_name(processor, socket.name)
         if was is not None:
             if present is None:
                 raise NotFound("socket", name)
@@ -233,7 +234,7 @@ def without_processor(name: str) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         _processor(network, name)
-        sockets = f"{name}."
+        sockets = socket_prefix(name)
         return replace(
             network,
             processors=tuple(item for item in network.processors if item.name != name),
@@ -246,7 +247,7 @@ def without_processor(name: str) -> Edit:
 
 def without_socket(name: str) -> Edit:
     """Remove a socket with its plugs."""
-    processor, _, own = name.partition(".")
+    processor, own = split_socket(name)
 
     def change(network: NetworkSpec) -> NetworkSpec:
         owner = _processor(network, processor)

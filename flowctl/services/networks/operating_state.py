@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
 from flowctl.planning.desired_concurrency import clamp_concurrency
 from flowctl.services import change_log
@@ -41,7 +42,7 @@ def keep(
         for processor in spec.processors
     )
     notes = [
-        f"the schedule of {name} stays paused: flowctl schedule resume {spec.name}/{name}"
+        f"the schedule of {name} stays paused: flowctl schedule resume {address_of(spec.name, name)}"
         for name in sorted(paused)
     ]
     return replace(spec, processors=processors), notes
@@ -57,7 +58,7 @@ def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
 
 def _scheduled_sockets(spec: NetworkSpec, *, paused: bool) -> set[str]:
     return {
-        f"{processor.name}.{socket.name}"
+        socket_name(processor.name, socket.name)
         for processor in spec.processors
         for socket in processor.sockets
         if socket.schedule and socket.schedule.paused is paused
@@ -66,7 +67,7 @@ def _scheduled_sockets(spec: NetworkSpec, *, paused: bool) -> set[str]:
 
 def _with_pauses(spec: ProcessorSpec, paused: set[str]) -> Iterator[SocketSpec]:
     for socket in spec.sockets:
-        if socket.schedule and f"{spec.name}.{socket.name}" in paused:
+        if socket.schedule and socket_name(spec.name, socket.name) in paused:
             yield replace(socket, schedule=replace(socket.schedule, paused=True))
         else:
             yield socket

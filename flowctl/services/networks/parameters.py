@@ -36,7 +36,7 @@ def unfilled(control: Control, socket: Socket, names: Sequence[str]) -> list[str
     if not names or socket.spec.wait_all or socket.spec.join != Join():
         return []
     own_target = (socket.network, socket.name)
-    foreign_target = f"{socket.network}/{socket.name}"
+    foreign_target = socket.address
     with suppress(FlowError):  # as in `expected`
         plugged = {
             plug.spec.argument

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flowctl.model.addresses import place_of
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
@@ -25,8 +26,6 @@ def list_plugs(control: Control, network: str = "") -> list[Plug]:
 def ends(control: Control, plug: Plug) -> tuple[Socket, Socket]:
     """Return the sockets at both ends of a plug."""
     flows = control.store.flows
-    source, target = (
-        flows.socket(end.rpartition("/")[2], end.rpartition("/")[0] or plug.network)
-        for end in (plug.spec.source, plug.spec.target)
-    )
+    places = (place_of(plug.network, end) for end in (plug.spec.source, plug.spec.target))
+    source, target = (flows.socket(name, network) for network, name in places)
     return source, target

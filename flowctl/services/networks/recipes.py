@@ -23,6 +23,7 @@ from flowctl.errors import (
     Refused,
     TooLarge,
 )
+from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
@@ -496,8 +497,8 @@ def check_links(control: Control, changes: Changes) -> None:
         if isinstance(change.after, PlugSpec) and change.after != change.before:
             ends = (Right.SEND, change.after.target), (Right.DEVELOP, change.after.source)
             for right, end in ends:
-                if "/" in end:
-                    control.may_write(right, end.partition("/")[0])
+                if has_network(end):
+                    control.may_write(right, network_in(end))
 
 
 def save(plans: Sequence[Plan]) -> bytes:

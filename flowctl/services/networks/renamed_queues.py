@@ -12,11 +12,22 @@ from datetime import datetime, timedelta
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import PublishFailed, Unavailable
 from flowctl.failpoints import reach
+from flowctl.model.addresses import (
+    named_queue,
+    network_of,
+    parked_queue,
+    processor_of,
+    queue_of,
+    queue_prefix,
+    socket_name,
+    socket_of,
+    socket_prefix,
+    split_queue,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, Processor, SocketSpec
 from flowctl.model.networks.name_history import covers
-from flowctl.model.networks.naming import parked_queue
 from flowctl.model.networks.waits import JoinMode
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
@@ -73,7 +84,7 @@ def follow_changes(control: Control, changes: Changes) -> None:
     """Let messages and callers follow the names that the changes of a recipe may have replaced."""
     if changes.names or any(change.action == "remove" for change in changes.changes):
         follow_soon(control)
-    if homes := sorted({name.partition(".")[0] for name in moves(changes).values()}):
+    if homes := sorted({processor_of(name) for name in moves(changes).values()}):
         from flowctl.services.access import accounts  # only now: most changes move nothing
 
         for processor in homes:
@@ -98,13 +109,13 @@ def renaming_notes(changes: Changes, spec: NetworkSpec) -> list[str]:
     """Return the warning about the order of calls for the processors that changes rename."""
     renamed = [item for item in spec.processors if item.name in changes.names.values()]
     return _order_notes(
-        {f"{item.name}.{socket.name}": socket for item in renamed for socket in item.sockets}
+        {socket_name(item.name, socket.name): socket for item in renamed for socket in item.sockets}
     )
 
 
 def former_name_warnings(control: Control, network: str) -> list[str]:
     """Return a warning if a new network takes the former name of one that exists."""
-    present = control.store.renaming.history().present(f"{network}.").removesuffix(".")
+    present = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
     if present == network or present not in {own.name for own in control.store.flows.networks()}:
         return []
     danger = "this adds a second network, and schedules will fire in both"
@@ -147,28 +158,31 @@ def present_names(control: Control, names: Sequence[str]) -> dict[str, str]:
 
 def with_present(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and also their present names if they were renamed."""
-    names = [f"{network}.{socket}" for socket in sockets]
+    names = [queue_of(network, socket) for socket in sockets]
     present = present_names(control, names).values()
-    return tuple(dict.fromkeys((*sockets, *(name.partition(".")[2] for name in present))))
+    return tuple(dict.fromkeys((*sockets, *(socket_of(name) for name in present))))
 
 
 def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and those of their former names that no other socket has now."""
-    former = control.store.renaming.history().former(f"{network}.{name}" for name in sockets)
+    former = control.store.renaming.history().former(queue_of(network, name) for name in sockets)
     if not former:
         return tuple(sockets)
     used = {socket.name for socket in control.store.flows.sockets(network)}
-    return (*sockets, *sorted({old.partition(".")[2] for old in former} - used))
+    return (*sockets, *sorted({socket_of(old) for old in former} - used))
 
 
 def former_processors(
     control: Control, names: Container[tuple[str, str]], every: Sequence[Processor]
 ) -> set[tuple[str, str]]:
     """Return the former networks and names of some of all processors, unless another has them now."""
-    present = {f"{item.network}.{item.name}.": (item.network, item.name) for item in every}
+    present = {
+        socket_prefix(named_queue(item.network, item.name)): (item.network, item.name)
+        for item in every
+    }
     former = control.store.renaming.history().former(present)
     chosen = (old for old, (new, _) in former.items() if present[new] in names)
-    return {(network, name) for network, name, _ in (old.split(".") for old in chosen)}
+    return {(network_of(old), processor_of(socket_of(old))) for old in chosen}
 
 
 def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tuple[str, str]]:
@@ -176,8 +190,8 @@ def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tup
     history, found = control.store.renaming.history(), {}
     for call in calls:
         named_at = call.received_at or call.finished_at or call.sent_at
-        name = history.present(f"{call.network}.{call.socket}", named_at)
-        network, _, socket = name.partition(".")
+        name = history.present(queue_of(call.network, call.socket), named_at)
+        network, socket = split_queue(name)
         found[call.id] = network, socket
     return found
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec import structs
 
+from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import FOLLOW
 from flowctl.model.networks.secret import Secret
@@ -28,9 +29,11 @@ def rename_processor(control: Control, network: str, old: str, new: str) -> None
     def rename() -> None:
         control.store.renaming.processor(network, old, new)
         if control.store.accounts.current() is None:  # else the server does it
-            control.store.tokens.follow_sockets(f"{network}/{old}.", f"{network}/{new}.")
+            control.store.tokens.follow_sockets(
+                socket_prefix(address_of(network, old)), socket_prefix(address_of(network, new))
+            )
 
-    _follow(control, f"{network}/{old}", f"{network}/{new}", ".", rename)
+    _follow(control, address_of(network, old), address_of(network, new), ".", rename)
 
 
 def rename_network(control: Control, old: str, new: str, secrets: Sequence[Secret]) -> None:

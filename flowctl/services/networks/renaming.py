@@ -13,6 +13,7 @@ from datetime import datetime
 from msgspec import structs
 
 from flowctl.errors import Conflict, InvalidInput
+from flowctl.model.addresses import address_of, address_prefix
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import NetworkSpec
@@ -94,7 +95,7 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None
 
 
 def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:
-    place = f"{network}/" if kind == "processor" else ""
+    place = address_prefix(network) if kind == "processor" else ""
     made = change_log.entry_of(
         control, "rename", f"flowctl rename {kind} {place}{old} {new}", network
     )
@@ -191,7 +192,7 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
             network=new,
             key_id=key.id,
             encrypted=encryption.encrypt(
-                keys.decrypt(secret), key.public_key, f"{new}/{secret.name}"
+                keys.decrypt(secret), key.public_key, address_of(new, secret.name)
             ),
         )
         for secret in found

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
+from flowctl.model.addresses import address_of, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.planning import findings
@@ -95,7 +96,7 @@ def find(control: Control, name: str = "") -> Rollout:
         InvalidInput: several are active, and no name is given.
     """
     place, at, version = name.removeprefix("rollout/").partition("@")
-    network, _, processor = place.partition("/")
+    network, processor = split_address(place)
     found = [
         rollout
         for rollout in list_rollouts(control, network, processor)
@@ -125,7 +126,7 @@ def end(control: Control, name: str, state: RolloutState) -> Rollout:
     if rollout.state is not state:
         processor, previous = min(rollout.previous.items())
         version = rollout.version if state is RolloutState.PROMOTED else previous
-        restore = f"flowctl restore {rollout.network}/{processor}@{version}"
+        restore = f"flowctl restore {address_of(rollout.network, processor)}@{version}"
         raise Refused(sentence(rollout), remedy=f"{restore} gives that code all runs")
     return rollout
 

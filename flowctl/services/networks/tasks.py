@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import Task
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
 from flowctl.services.cluster import processors
@@ -25,7 +26,7 @@ def list_functions(control: Control, place: str) -> list[Function]:
         found = processors.find(control, name)
     except NotFound:
         socket = sockets.find(control, place.removeprefix("socket/"))
-        found = processors.find(control, f"{socket.network}/{socket.processor}")
+        found = processors.find(control, address_of(socket.network, socket.processor))
     text = module_text(control, found.network, found.spec.source)
     if text is None:
         raise NotFound(

@@ -6,6 +6,7 @@ import json
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import socket_name
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
@@ -18,7 +19,7 @@ def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
     """Return the arguments that a call of a socket needs, if there are several."""
     for processor in spec.processors:
         for own in processor.sockets:
-            if f"{processor.name}.{own.name}" == socket:
+            if socket_name(processor.name, own.name) == socket:
                 return join_arguments(own, function_of(processor, own, recipes.source_text))
     return ()
 

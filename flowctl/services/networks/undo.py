@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import Conflict, NotFound, Refused
+from flowctl.model.addresses import is_trash
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import (
     FOLLOW,
@@ -21,7 +22,6 @@ from flowctl.model.cluster.journal import (
     reversed_differences,
 )
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
-from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import Desired
 from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert

@@ -16,6 +16,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.journal import RECIPE_KINDS, Difference, Entry
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
@@ -40,7 +41,7 @@ class VersionAddress(NamedTuple):
 
     def __str__(self) -> str:
         """Return the address as users write it."""
-        name = f"{self.network}/{self.processor}" if self.processor else self.network
+        name = address_of(self.network, self.processor) if self.processor else self.network
         return name if self.number is None else f"{name}@{self.number}"
 
 

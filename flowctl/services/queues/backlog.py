@@ -13,8 +13,8 @@ from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
+from flowctl.model.addresses import DEAD, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.networks.naming import DEAD, is_trash
 from flowctl.services.control import Control
 from flowctl.services.queues import places, unrun_calls
 from flowctl.services.queues.places import BrokerMessages, DelayedMessages, Place
@@ -59,7 +59,7 @@ def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, 
     staying = {
         plug.queue
         for plug in control.store.flows.plugs()
-        if f"{plug.network}.{plug.spec.target}" not in removed
+        if queue_of(plug.network, plug.spec.target) not in removed
     }
     for name, depth in depths(control, names).items():
         # A held call has arrived at its socket, and no longer needs its plug.
@@ -178,7 +178,7 @@ def _is_return(control: Control, source: str, target: str) -> bool:
     if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
         return False
     flows = control.store.flows
-    network = source.partition(".")[0]
+    network = network_of(source)
     consumed = {socket.queue for socket in flows.sockets(network)}
     consumed |= {plug.queue for plug in flows.plugs(network)}
     return source not in consumed

@@ -7,8 +7,9 @@ from contextlib import suppress
 from flowctl.broker.base import QueueSpec
 from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.addresses import SocketName, dead_queue, queue_of
 from flowctl.model.networks.flow import PlugSpec, SocketSpec
-from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue, socket_queue
+from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -36,7 +37,7 @@ def _added_queues(changes: Changes) -> list[str]:
     for change in changes.changes:
         added = change.after if change.before is None else None
         if isinstance(added, SocketSpec):
-            queue = socket_queue(changes.network, *change.name.split(".", 1))
+            queue = queue_of(changes.network, SocketName(change.name))
             names += [queue, dead_queue(queue)]
         elif isinstance(added, PlugSpec) and not leaves_network(added):
             names.append(plug_queue(changes.network, added))

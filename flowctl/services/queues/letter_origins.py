@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache
 
+from flowctl.model.addresses import queue_of
 from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
 
@@ -24,7 +25,7 @@ def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
         inbound = {
             plug.queue
             for plug in control.store.flows.plugs()
-            if ".".join(target_place(plug.network, plug.spec)) == socket_queue
+            if queue_of(*target_place(plug.network, plug.spec)) == socket_queue
         }
         return next((name for name in meanings if name in inbound), socket_queue)
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import cache
 
 from flowctl.errors import Refused, StateDenied
+from flowctl.model.addresses import socket_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, Step, nodes
@@ -37,7 +38,7 @@ def _sentence(queue: str, runs: Sequence[str]) -> str:
     """Return which runs need the socket with this queue."""
     verb = "needs" if len(runs) == 1 else "need"
     return (
-        f"{plural(len(runs), 'open run')} still {verb} {queue.partition('.')[2]}"
+        f"{plural(len(runs), 'open run')} still {verb} {socket_of(queue)}"
         f" for a composition or canvas: {first_of([run[:12] for run in runs])}"
     )
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime
 
+from flowctl.model.addresses import dead_queue, is_trash, named_queue, parked_queue, split_queue
 from flowctl.model.calls.calls import Event
-from flowctl.model.networks.naming import dead_queue, is_trash, parked_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
@@ -89,7 +89,7 @@ def _parked_row(network: str) -> QueueRow:
 
 
 def _row(queue: str) -> QueueRow:
-    network, _, owner = queue.partition(".")
+    network, owner = split_queue(queue)
     return QueueRow(queue, network, LEFT, owner)
 
 
@@ -110,7 +110,7 @@ def _of(event: Event) -> Iterator[QueueRow]:
     if event.kind == "network":
         yield _parked_row(event.object)
         return
-    name = event.object if event.kind == "queue" else f"{event.network}.{event.object}"
+    name = event.object if event.kind == "queue" else named_queue(event.network, event.object)
     yield _row(name)
     if event.kind == "socket":
         yield _row(dead_queue(name))

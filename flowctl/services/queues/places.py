@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
-from flowctl.model.networks.naming import is_trash
 from flowctl.services.control import Control
 from flowctl.services.queues import unrun_calls
 

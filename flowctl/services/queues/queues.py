@@ -21,12 +21,14 @@ from flowctl.errors import (
     QueueMismatch,
     Refused,
 )
+from flowctl.model.addresses import DEAD, TRASH, dead_queue, queue_of, split_name
+from flowctl.model.addresses import network_of as network_of
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
-from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, nearest, target_place, with_queue
+from flowctl.model.networks.naming import nearest, target_place, with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
@@ -57,7 +59,7 @@ def socket_specs(socket: Socket) -> list[QueueSpec]:
 
 def plug_spec(plug: Plug) -> QueueSpec:
     """Return how the queue of a plug is declared; expired messages go to the dead letters of the target."""
-    dead = dead_queue(".".join(target_place(plug.network, plug.spec)))
+    dead = dead_queue(queue_of(*target_place(plug.network, plug.spec)))
     return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 
@@ -154,7 +156,7 @@ def find(control: Control, word: str, *, dead: bool = False) -> str:
         InvalidInput: it matches queues in several networks.
     """
     rows = rows_of(control, "")
-    network, _, name = word.rpartition("/")
+    network, name = split_name(word)
     network = network or control.settings.network
     dead = dead or name.endswith(DEAD)
     role, owner = "dead" if dead else "", name.removesuffix(DEAD)
@@ -392,11 +394,6 @@ def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> 
 def count_received(control: Control, queue: str) -> int:
     """Return the number of messages of a queue that workers have: they run, or wait for an executor or their batch."""
     return backlog.due_depths(control, [queue]).get(queue, Depth()).unacked
-
-
-def network_of(queue: str) -> str:
-    """Return the network of a queue."""
-    return queue.partition(".")[0]
 
 
 def all_messages(control: Control, queue: str, limit: int = 0) -> list[Message]:

@@ -13,10 +13,10 @@ from datetime import datetime
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
 from flowctl.failpoints import reach
+from flowctl.model.addresses import TRASH, network_of, queue_prefix
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry, Shift, Trash
 from flowctl.model.ids import new_id
-from flowctl.model.networks.naming import TRASH
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
@@ -94,7 +94,7 @@ def list_trash(control: Control, network: str = "") -> list[QueueRow]:
     return [
         QueueRow(
             trash.queue,
-            trash.origin.partition(".")[0],
+            network_of(trash.origin),
             "trash",
             trash.origin,
             (depth := depths.get(trash.queue, Depth())).ready,
@@ -107,7 +107,9 @@ def list_trash(control: Control, network: str = "") -> list[QueueRow]:
 
 def _trash_of(control: Control, network: str) -> list[Trash]:
     found = control.store.journal.trash()
-    return [trash for trash in found if not network or trash.origin.startswith(f"{network}.")]
+    return [
+        trash for trash in found if not network or trash.origin.startswith(queue_prefix(network))
+    ]
 
 
 def empty(control: Control) -> int:

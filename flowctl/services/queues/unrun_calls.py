@@ -16,19 +16,23 @@ from msgspec.structs import replace
 from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.failpoints import reach
+from flowctl.model.addresses import (
+    DEAD,
+    TRASH,
+    dead_queue,
+    network_of,
+    parked_queue,
+    processor_of,
+    queue_of,
+    queue_prefix,
+    split_queue,
+)
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
-from flowctl.model.networks.naming import (
-    DEAD,
-    TRASH,
-    dead_queue,
-    parked_queue,
-    target_in_name,
-    with_queue,
-)
+from flowctl.model.networks.naming import target_in_name, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
@@ -69,7 +73,7 @@ def end_orphaned(control: Control, queue: str, pages: Iterable[Sequence[Message]
 def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
     """End the cancelled calls among these messages, which stay in their queue until a worker drops them."""
     for page in pages:
-        cancelled = cancelled_ids(control, queue.partition(".")[0], page)
+        cancelled = cancelled_ids(control, network_of(queue), page)
         if chosen := [message for message in page if message.id in cancelled]:
             _end(control, queue, [chosen], BY_USER)
 
@@ -81,7 +85,8 @@ def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]])
 
 def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]]) -> None:
     """Let gathers and joins no longer wait for these failed calls of the socket with this queue."""
-    (network, _, name), traffic = queue.partition("."), control.store.traffic
+    network, name = split_queue(queue)
+    traffic = control.store.traffic
     if not (letters and traffic.unrun_calls.collectors(network).by_name):
         return
     destinations = _Destinations(control, network)
@@ -107,7 +112,7 @@ def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]
 def end_overdue_values(control: Control, socket: Socket) -> float:
     """End a batch of the values whose join has timed out; return the seconds until the next ones are due."""
     timeout, now = socket.spec.join.timeout, control.clock.now()
-    first = control.store.traffic.joins.first_values(f"{socket.network}.{socket.name}", BATCH)
+    first = control.store.traffic.joins.first_values(queue_of(socket.network, socket.name), BATCH)
     left = {call: timeout - (now - since).total_seconds() for call, since in first}
     if due := [call for call, seconds in left.items() if seconds <= 0]:
         consequences = end_values(control, socket, due)
@@ -140,7 +145,7 @@ def expire(control: Control, queue: str, messages: Sequence[Message]) -> None:
 def _end(
     control: Control, queue: str, pages: Iterable[Sequence[Message]], failure: Failure | None
 ) -> None:
-    network = queue.partition(".")[0]
+    network = network_of(queue)
     destinations = _Destinations(control, network)
     for page in pages:
         for start in range(0, len(page), BATCH):
@@ -185,7 +190,7 @@ def _reason(
             origin,
             Failure(type=message.reason, message=_BY_BROKER[message.reason].format(origin)),
         )
-    is_parked = queue == parked_queue(queue.partition(".")[0])
+    is_parked = queue == parked_queue(network_of(queue))
     return (message, (is_parked and message.origin) or queue, failure) if failure else None
 
 
@@ -232,7 +237,7 @@ class _Destinations:
             return self.of(origin)
         own = queue.removesuffix(DEAD)
         found = self.of(origin)
-        return found if f"{self._network}.{found.socket}" == own else self.of(own)
+        return found if queue_of(self._network, found.socket) == own else self.of(own)
 
     def _find(self, queue: str) -> Destination:
         inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)
@@ -244,7 +249,7 @@ class _Destinations:
             queue=queue,
             network=self._network,
             socket=name,
-            track=self._tracks.get(name.partition(".")[0], Track.ALL),
+            track=self._tracks.get(processor_of(name), Track.ALL),
             error_plugs=[
                 plug for plug in (*outbound, *outbound_links) if plug.spec.kind is PlugKind.ERROR
             ],
@@ -255,7 +260,7 @@ class _Destinations:
 
     def _named_socket(self, queue: str) -> str:
         """Return the socket in the name of a queue: its own, or the target of a removed plug."""
-        name = queue.removeprefix(f"{self._network}.")
+        name = queue.removeprefix(queue_prefix(self._network))
         targets = [socket for socket in self.sockets if f"-{socket}." in f"{name}."]
         if name.count(".") < 2:
             return name

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from flowctl.model.addresses import processor_of, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
@@ -73,7 +74,7 @@ def record(
     numbers = {}
     for network, (some, processors) in (_by_network(control, calls) or {"": ([], [])}).items():
         named = [subject] if subject else [f"call/{call.id}" for call in some[:MOST_NAMED]]
-        changed = [f"queue/{name}" for name in queues if name.startswith(f"{network}.")]
+        changed = [f"queue/{name}" for name in queues if name.startswith(queue_prefix(network))]
         objects = (*named, *processors, *changed)
         numbers[change_log.note(control, action, command, objects, result, network=network)] = some
     return numbers
@@ -87,6 +88,6 @@ def _by_network(control: Control, calls: Sequence[Call]) -> dict[str, tuple[list
         network, socket = present[call.id]
         some, processors = found.setdefault(network, ([], []))
         some.append(call)
-        if (processor := f"processor/{socket.partition('.')[0]}") not in processors:
+        if (processor := f"processor/{processor_of(socket)}") not in processors:
             processors.append(processor)
     return found

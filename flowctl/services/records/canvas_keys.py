@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import Refused, StateDenied
+from flowctl.model.addresses import has_network, queue_at, queue_of, socket_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Step, nodes
 from flowctl.model.ids import CallId
@@ -32,7 +33,7 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
             earlier = _queues_of_steps(control, call_id)
     if earlier == own:
         return True
-    tasks = first_of(sorted(name.partition(".")[2] for name in earlier)) if earlier else "no task"
+    tasks = first_of(sorted(socket_of(name) for name in earlier)) if earlier else "no task"
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
     remedy = "all compositions and canvases of a network share their keys; name the work in the key"
     if earlier - own and own - earlier:
@@ -52,7 +53,7 @@ def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:
 
 
 def _queue(network: str, socket: str) -> str:
-    return socket.replace("/", ".") if "/" in socket else f"{network}.{socket}"
+    return queue_at(socket) if has_network(socket) else queue_of(network, socket)
 
 
 def _recorded_steps(run: Sequence[Call], root: CallId) -> list[Call]:

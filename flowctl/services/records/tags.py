@@ -10,6 +10,7 @@ from msgspec import structs
 
 from flowctl.clock import within
 from flowctl.errors import BrokerDenied, Denied, FlowError, PublishFailed, Unavailable
+from flowctl.model.addresses import network_of, split_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tags import (
     Match,
@@ -128,12 +129,12 @@ def _queued_keys(control: Control, key: str, network: str) -> Iterator[Match]:
     calls = [
         call
         for call in control.store.tags.keyed_calls(key)
-        if call.queue and network in ("", call.queue.partition(".")[0])
+        if call.queue and network in ("", network_of(call.queue))
     ]
     depths = backlog.due_depths(control, {call.queue for call in calls})
     for call_id, queue in calls:
         is_filled = queue in depths and depths[queue].total
         if is_filled and (place := backlog.locate(control, call_id, [queue])):
-            home, _, socket = queue.partition(".")
+            home, socket = split_queue(queue)
             sent_at = place.message.sent_at or control.clock.now()
             yield Match(place.message.run_id, home, socket, sent_at, key)

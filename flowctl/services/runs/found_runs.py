@@ -10,13 +10,13 @@ from msgspec import structs
 
 from flowctl.clock import within
 from flowctl.errors import Denied, NotFound, Unavailable
+from flowctl.model.addresses import dead_queue, is_trash, network_of, queue_of, split_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.relays import own_failures, without_relays
 from flowctl.model.calls.tags import FoundRun, Match, RunPlace, RunStatus, Selector
 from flowctl.model.ids import CallId
-from flowctl.model.networks.naming import dead_queue, is_trash
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, queued, run_progress
 from flowctl.services.cluster import health
@@ -106,7 +106,7 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
     if retries and control.store.traffic.cancels.are_dropped([found[0].run_id]):
         retries = {}
     for queue in sorted(set(retries.values())):
-        network, _, socket = queue.partition(".")
+        network, socket = split_queue(queue)
         yield _queued(control, network, socket)
     latest = run_progress.latest_attempts(found)
     ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
@@ -167,14 +167,14 @@ def _has_decision(control: Control, call: Call) -> bool:
 def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
     """Return the calls whose messages are dead letters; in long queues, all that sent nothing over an error plug."""
     present, found = renamed_queues.present_sockets(control, failed), set[str]()
-    queues = {call.id: dead_queue(".".join(present[call.id])) for call in failed}
+    queues = {call.id: dead_queue(queue_of(*present[call.id])) for call in failed}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         for queue, depth in backlog.due_depths(control, set(queues.values())).items():
             own = [call for call in failed if queues[call.id] == queue and depth.ready]
             letters = {call.id for call in own if not call.outputs}
             if own and depth.ready <= _SHORT_QUEUE:
                 with suppress(Denied):
-                    control.may_read_messages(queue.partition(".")[0])
+                    control.may_read_messages(network_of(queue))
                     letters = {
                         letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }
@@ -235,12 +235,12 @@ def _obstacle(control: Control, network: str, socket: str) -> str:
 
 def _unrecorded(control: Control, match: Match) -> RunPlace:
     """Return the place of a run whose first message no worker has recorded; queues are counted, not read."""
-    queue, run = f"{match.network}.{match.socket}", CallId(match.run_id)
+    queue, run = queue_of(match.network, match.socket), CallId(match.run_id)
     timer = stored_calls.timer_of(control, run)
     queue = control.store.renaming.history().present(queue, match.at)
     if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed
         queue = timer.queue
-    network, _, socket = queue.partition(".")
+    network, socket = split_queue(queue)
     if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
         return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
@@ -253,7 +253,7 @@ def _unrecorded(control: Control, match: Match) -> RunPlace:
 
 def _why_unknown(control: Control, match: Match, queue: str) -> str:
     """Return why a message without a record may not be queued; empty if it is."""
-    network, _, name = queue.partition(".")
+    network, name = split_queue(queue)
     try:
         if not calls.is_recorded(control, control.store.flows.socket(name, network)):
             return "its processor does not record all calls (`track`)"

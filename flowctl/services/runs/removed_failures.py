@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import Denied, Refused
+from flowctl.model.addresses import dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId
-from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays, reported_failures
@@ -117,7 +117,7 @@ def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
     letters: _Letters = {}
     for (network, name), some in replays.by_socket(control, calls).items():
-        queue, chosen = f"{network}.{name}", {call.id: call for call in some}
+        queue, chosen = queue_of(network, name), {call.id: call for call in some}
         # In the order of the queue: what is at its front is found at once.
         found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
         letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
@@ -135,7 +135,7 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
     """Let gathers and joins no longer wait for failed canvases, and return the IDs of the cancelled reports."""
     places = renamed_queues.present_sockets(control, [call for call, _ in reports])
     for call, message in reports:
-        unrun_calls.give_up(control, ".".join(places[call.id]), [(call, message)])
+        unrun_calls.give_up(control, queue_of(*places[call.id]), [(call, message)])
     ids = {call.id for call, _ in reports}
     control.store.traffic.retries.give_up(sorted(ids))
     return ids

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from flowctl import decoding
 from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.model.addresses import address_of, dead_queue, processor_of, queue_of, socket_name
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -23,7 +24,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.networks.flow import Socket, Track
-from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
 from flowctl.planning.replay_joins import Lack, join_sockets
@@ -82,7 +82,9 @@ class _Planner:
         self._control, self._filter, self._selected = control, call_filter, selected
         self._calls, self._ids = control.store.traffic.calls, {call.id for call in selected}
         processors = control.store.flows.processors()
-        self._canvases = {f"{p.network}/{p.name}.{START}" for p in processors if p.spec.canvas}
+        self._canvases = {
+            address_of(p.network, socket_name(p.name, START)) for p in processors if p.spec.canvas
+        }
         self._without_keys = {
             (p.network, p.name) for p in processors if p.spec.canvas or p.spec.source.application
         }
@@ -176,7 +178,7 @@ class _Planner:
         for call, by_source in arrivals:
             if join := self._join_sockets.get(place := present[call.id]):
                 for source, effect in join.effects(by_source):
-                    self._joins[source, "/".join(place)] = effect
+                    self._joins[source, address_of(*place)] = effect
 
     def _add_joins(self) -> None:
         """Add the values that complete the joins of new runs, and count the joins that stay incomplete."""
@@ -193,12 +195,12 @@ class _Planner:
 
     def _count(self, call: Call, source: str, lineage: Lineage) -> None:
         self._followers.add(call.id)
-        processor = call.network, call.socket.partition(".")[0]
+        processor = call.network, processor_of(call.socket)
         if processor not in self._without_keys and lineage.has_key(call):
             self._keyed[call.id] = source
         elif call.status not in TERMINAL:
             self._unfinished[call.id] = source
-        reached = self._plan.reached[socket := f"{call.network}/{call.socket}"]
+        reached = self._plan.reached[socket := address_of(call.network, call.socket)]
         reached.calls += 1
         reached.failed += call.status is CallStatus.FAILED and not call.fails_with_step
         reached.runs += (socket, call.run_id) not in self._reached_runs
@@ -238,7 +240,7 @@ class _Planner:
         lost = [call for call in failed if call.id in missing and call.id not in self._skips]
         for (network, socket), some in replays.by_socket(control, lost).items():
             with suppress(Denied):
-                dead, ids = dead_queue(f"{network}.{socket}"), {call.id for call in some}
+                dead, ids = dead_queue(queue_of(network, socket)), {call.id for call in some}
                 missing -= ids & replays.dead_letters(control, dead, ids).keys()
         yield Skip.NO_INPUT, [call for call in left if call.id in missing]
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
@@ -45,7 +46,7 @@ def choose(control: Control, source: Source, found: Description) -> NetworkChoic
     history = control.store.renaming.history()
 
     def present(name: str) -> str:
-        renamed = history.present(f"{name}.").removesuffix(".")
+        renamed = history.present(queue_prefix(name)).removesuffix(".")
         return renamed if renamed in running and name not in existing else name
 
     chosen = present(found.network)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.joining import (
     Gathering,
@@ -81,7 +82,7 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
 
 
 def _place(socket: Socket) -> str:
-    return f"{socket.network}.{socket.name}"
+    return queue_of(socket.network, socket.name)
 
 
 def _join_rows(

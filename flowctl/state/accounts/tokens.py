@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound
+from flowctl.model.addresses import address_prefix
 from flowctl.model.cluster.access import Token
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.rows import delete, insert, load, select, update
@@ -50,7 +51,7 @@ class Tokens(Repository):
                 update(
                     self.database, TokenRow, [TokenRow.name == token.name], networks=tuple(names)
                 )
-        self.follow_sockets(f"{old}/", f"{new}/")
+        self.follow_sockets(address_prefix(old), address_prefix(new))
 
     @writing
     def follow_sockets(self, old: str, new: str) -> None:

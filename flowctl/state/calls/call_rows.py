@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec.structs import astuple
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import TERMINAL, CallStatus
@@ -85,7 +86,7 @@ def call_row(database: Database, call: Call, *more: object) -> Row:
     at = received or started or finished or micros(database.clock.now())
     failure = call.failure
     error = _recorded_text(error_of(failure))[:500] if failure else ""
-    return (*values, call.socket.partition(".")[0], at, error, *more)
+    return (*values, processor_of(call.socket), at, error, *more)
 
 
 def write_omissions(database: Database, calls: Iterable[Call]) -> None:

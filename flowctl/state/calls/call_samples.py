@@ -16,6 +16,7 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.states import CallStatus
@@ -50,7 +51,7 @@ class CallSamples(Repository):
         if seconds := self.database.rows(long)[0][0]:
             return float(seconds)
         latest = CallRow.select(CallRow.network, CallRow.socket, CallRow.status).where(
-            CallRow.processor == socket.partition(".")[0]
+            CallRow.processor == processor_of(socket)
         )
         latest = latest.order_by(CallRow.at.desc()).limit(_LATEST)
         is_short = (latest.c.network == network) & (latest.c.socket == socket)
@@ -66,7 +67,7 @@ class CallSamples(Repository):
         micros = (CallRow.finished_at - CallRow.started_at).alias("micros")
         latest = CallRow.select(
             CallRow.network, CallRow.socket, CallRow.status, CallRow.duration, micros
-        ).where(CallRow.processor == socket.partition(".")[0])  # fmt: skip
+        ).where(CallRow.processor == processor_of(socket))  # fmt: skip
         latest = latest.order_by(CallRow.at.desc()).limit(MOST_READ)
         own = latest.select_from(
             fn.MAX(latest.c.micros), fn.MAX(latest.c.micros / latest.c.duration)

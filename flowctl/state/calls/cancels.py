@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from peewee import SQL
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import network_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
@@ -125,7 +126,7 @@ class Cancels(Repository):
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
-        collectors = read_collectors(self.database, queue.partition(".")[0])
+        collectors = read_collectors(self.database, network_of(queue))
         if not collectors.reach(queue):
             return None
         if (account := Accounts(self.database).current()) and account.hides_payloads:
@@ -161,7 +162,7 @@ class Cancels(Repository):
                 put(self.database, turn.outgoing)
             elif canvas.exit:
                 message = replace(canvas.message(), gathers=canvas.gathers, hops=canvas.hops)
-                collectors = read_collectors(self.database, canvas.exit.partition(".")[0])
+                collectors = read_collectors(self.database, network_of(canvas.exit))
                 self._write_aftermath(canvas_id, _aftermath(collectors, canvas.exit, message, now))
 
     def _within(self, canvas_id: CallId) -> list[CallId]:
@@ -291,7 +292,7 @@ def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) 
 
 def _aftermath(collectors: Collectors, queue: str, message: Message, now: datetime) -> Aftermath:
     """Return what follows for the gathers and joins that wait for a cancelled message of a socket."""
-    network, _, socket = queue.partition(".")
+    network, socket = split_queue(queue)
     call = call_of(
         message, network=network, socket=socket, status=CallStatus.CANCELLED, worker="", agent="",
         outputs=0,

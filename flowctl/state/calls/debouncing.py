@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 
+from flowctl.model.addresses import named_queue, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import superseded_by
@@ -109,7 +110,7 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     collectors_of = cache(partial(read_collectors, database))
     for place, since, successor, text in found:
         messages.append(message := HeldCallRow.message.python_value(text))
-        network, _, socket = place.partition(".")
+        network, socket = split_queue(place)
         absences: list[Outgoing] = []
         if message.gathers:  # a join may wait for it; the scheduler publishes these
             absences = _tickets(database, collectors_of(network), place, message).pass_on(
@@ -128,7 +129,7 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
 def _tickets(database: Database, collectors: Collectors, queue: str, message: Message) -> Tickets:
     """Return the tickets of a held call at the socket with this queue; it may have completed a join or gather."""
     if slots := find_answered(database, [message.id]).get(message.id):
-        network, _, socket = queue.partition(".")
-        inbound = f"{network}.{message.plug}" if message.plug else queue
+        network, socket = split_queue(queue)
+        inbound = named_queue(network, message.plug) if message.plug else queue
         return tickets_of_values(collectors, socket, inbound, slots)
     return Tickets.of(collectors, queue, message.gathers)

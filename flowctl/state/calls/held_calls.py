@@ -13,6 +13,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
+from flowctl.model.addresses import network_of
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
@@ -203,7 +204,7 @@ def _held_call(row: Row) -> HeldCall:
 
 def lock_held(database: Database, sockets: Iterable[str]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
-    lock_places(database, {(HELD, socket.partition(".")[0]) for socket in sockets})
+    lock_places(database, {(HELD, network_of(socket)) for socket in sockets})
     if database.driver.lock:
         database.execute(_BY_INDEX)
 

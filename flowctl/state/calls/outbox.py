@@ -9,11 +9,11 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
-from flowctl.model.networks.naming import is_trash
 from flowctl.state.calls.call_owners import end_claims, leased_ids
 from flowctl.state.calls.sent_calls import record_sent_calls
 from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up

@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 from operator import itemgetter
 
+from flowctl.model.addresses import network_of, processor_of, socket_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HoldReason, Place
 from flowctl.model.calls.messages import Outgoing
@@ -112,7 +113,7 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
     """Return the sockets that have one of these limits, and are paused or have a processor that takes no calls."""
     if not names:
         return set()
-    owner, networks = ProcessorRow, sorted({name.partition(".")[0] for name in names})
+    owner, networks = ProcessorRow, sorted({network_of(name) for name in names})
     paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
     is_likely = SocketRow.processor.in_([name for _, name in paused]) | IS_PAUSED
     fields = SocketRow.queue, SocketRow.spec, IS_PAUSED
@@ -121,7 +122,7 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
         socket
         for socket, spec, is_paused in rows
         if spec.limit_name(socket) in names
-        and (is_paused or tuple(socket.split(".")[:2]) in paused)
+        and (is_paused or (network_of(socket), processor_of(socket_of(socket))) in paused)
     }
 
 

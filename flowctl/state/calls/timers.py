@@ -14,10 +14,10 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, Tuple, fn
 
+from flowctl.model.addresses import is_trash
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, alone
-from flowctl.model.networks.naming import is_trash
 from flowctl.state.calls.outbox import KEY, forget, keys, put, put_timers
 from flowctl.state.db.bulk_sql import chunks, delete_rows, look_up
 from flowctl.state.db.database import Repository, reading, writing

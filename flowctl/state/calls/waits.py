@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from peewee import SQL, fn
 
+from flowctl.model.addresses import network_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
@@ -157,7 +158,7 @@ class Waits(Repository):
         for network, calls, groups in cancelled_names(keys):
             for query, names in zip(_CANCELLED, (calls + groups, groups, groups), strict=True):
                 rows = look_up(self.database, query, [(name,) for name in names])
-                found |= {id_: None for id_, at in rows if network in ("", at.partition(".")[0])}
+                found |= {id_: None for id_, at in rows if network in ("", network_of(at))}
         return list(found)
 
     @writing

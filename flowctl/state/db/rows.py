@@ -14,6 +14,7 @@ from msgspec import Struct
 from peewee import SQL, BigIntegerField, Node, TextField, fn
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
+from flowctl.model.addresses import split_address
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
@@ -114,7 +115,7 @@ def find(
         InvalidInput: several networks have one.
     """
     if "/" in name and hasattr(table, "network"):
-        network, _, name = name.partition("/")
+        network, name = split_address(name)
     # Danger: an empty name matches any object, so a single existing object would be found
     if not name:
         raise NotFound(kind, name)

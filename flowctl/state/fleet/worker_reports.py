@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable
 from datetime import timedelta
 from typing import Any
 
+from flowctl.model.addresses import processor_of
 from flowctl.model.cluster.reports import Confirmation, process_name
 from flowctl.model.networks.flow import Plug
 from flowctl.model.states import ALIVE, WorkerStatus
@@ -124,10 +125,10 @@ class WorkerReports(Repository):
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         outbound: dict[str, list[Plug]] = defaultdict(list)
         for plug in (*plugs, *network_links.from_network(self.database, network)):
-            outbound[plug.spec.source.partition(".")[0]].append(plug)
+            outbound[processor_of(plug.spec.source)].append(plug)
         paused: dict[str, list[str]] = defaultdict(list)
         for socket in socket_pauses.paused_names(self.database, network):
-            paused[socket.partition(".")[0]].append(socket)
+            paused[processor_of(socket)].append(socket)
         workers = select(
             self.database,
             (WorkerRow.processor, WorkerRow.name, WorkerRow.pid),

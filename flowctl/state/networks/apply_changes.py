@@ -8,6 +8,13 @@ from typing import Any, cast
 from msgspec import structs
 
 from flowctl.errors import Conflict
+from flowctl.model.addresses import (
+    has_network,
+    named_queue,
+    processor_of,
+    queue_prefix,
+    socket_queue,
+)
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -17,7 +24,7 @@ from flowctl.model.networks.flow import (
     ProcessorSpec,
     SocketSpec,
 )
-from flowctl.model.networks.naming import plug_queue, socket_queue
+from flowctl.model.networks.naming import plug_queue
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.model.synonyms import current_of
 from flowctl.planning.desired_concurrency import is_serial
@@ -73,7 +80,7 @@ def _network(database: Database, network: str, change: Change) -> None:
             "pages": spec.pages,
         }
         insert(database, NetworkRow, [row])
-        name_changes.take(database, f"{network}.")
+        name_changes.take(database, queue_prefix(network))
     else:
         values = {"strategy": spec.strategy, "description": spec.description, "pages": spec.pages}
         update(database, NetworkRow, [NetworkRow.name == network], **values)
@@ -231,9 +238,9 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
 
 
 def _socket(database: Database, network: str, change: Change) -> None:
-    processor = change.name.partition(".")[0]
+    processor = processor_of(change.name)
     if change.action == "remove":
-        end_waits(database, f"{network}.{change.name}")
+        end_waits(database, named_queue(network, change.name))
         _delete(database, SocketRow, network, change.name)
         return
     spec = cast("SocketSpec", change.after)
@@ -260,7 +267,7 @@ def _plug(database: Database, network: str, change: Change) -> None:
         return
     spec = cast("PlugSpec", change.after)
     queue = plug_queue(network, spec)
-    own = [end for end in (spec.source, spec.target) if "/" not in end]  # see network_links
+    own = [end for end in (spec.source, spec.target) if not has_network(end)]  # see network_links
     values = {"source": own[0], "target": own[-1], "spec": spec, "queue": queue}
     _write(database, PlugRow, network, change, values)
 

@@ -8,6 +8,7 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import named_queue, queue_of, socket_prefix
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
@@ -72,7 +73,7 @@ def _protect_approvals(database: Database, changes: Changes) -> None:
             for spec in (change.before, change.after)
         )
         if before and not after:
-            row, prefix = HeldCallRow, f"{changes.network}.{change.name}."
+            row, prefix = HeldCallRow, socket_prefix(named_queue(changes.network, change.name))
             own = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
             where = row.socket.in_(own), row.reason == HoldReason.APPROVAL
             if held := count(database, row, *where):
@@ -103,7 +104,7 @@ def _follow_targets(database: Database, changes: Changes) -> None:
             continue
         if before.target == after.target:
             continue
-        old, new = (f"{changes.network}.{spec.target}" for spec in (before, after))
+        old, new = (queue_of(changes.network, spec.target) for spec in (before, after))
         values, counts = (
             [table.socket == old, _begins(table.key, f"{change.name}:")]
             for table in (SlotRow, GatheringRow)
@@ -130,7 +131,7 @@ def _follow_zip(database: Database, changes: Changes) -> None:
             continue
         if not (before.join.follows_forks and after.join.by_arrival):
             continue
-        socket = f"{changes.network}.{change.name}"
+        socket = named_queue(changes.network, change.name)
         counts = GatheringRow.socket == socket, GatheringRow.key.endswith("/")
         forks = [key[:-1] for (key,) in select(database, [GatheringRow.key], *counts)]
         absences = select(database, [SlotRow.key], SlotRow.socket == socket, SlotRow.argument == "")
@@ -150,7 +151,7 @@ def _follow_arguments(database: Database, changes: Changes) -> None:
     names: dict[str, list[tuple[str, str]]] = defaultdict(list)
     for old, new in pairs:
         if (old.target, old.argument) not in filled:
-            names[f"{changes.network}.{old.target}"].append((old.argument, new.argument))
+            names[queue_of(changes.network, old.target)].append((old.argument, new.argument))
     by_plug = fn.EXISTS(
         CallRow.select(SQL("1")).where(CallRow.id == SlotRow.call_id, CallRow.plug != "")
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors, Way, find_collectors
 from flowctl.state.db.database import Database
@@ -18,11 +19,13 @@ def read_collectors(database: Database, network: str) -> Collectors:
     fields = (SocketRow.name, SocketRow.id, SocketRow.spec)
     rows = select(database, fields, SocketRow.network == network)
     sockets = {name: (id_, spec) for name, id_, spec in rows}
-    started = [name.partition(".")[0] for name in sockets if name.endswith(f".{START}")]
+    started = [processor_of(name) for name in sockets if name.endswith(f".{START}")]
     where = ProcessorRow.network == network, ProcessorRow.name.in_(started)
     specs = select(database, [ProcessorRow.spec], *where) if started else []
     canvases = [
-        Way(f"{spec.name}.{START}", f"{spec.name}.{COMPLETE}") for (spec,) in specs if spec.canvas
+        Way(socket_name(spec.name, START), socket_name(spec.name, COMPLETE))
+        for (spec,) in specs
+        if spec.canvas
     ]
     return find_collectors(plugs, sockets, canvases)
 

@@ -12,6 +12,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound, Refused
+from flowctl.model.addresses import address_prefix, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import DesiredState
 from flowctl.model.networks.embedding import declared_spec
@@ -178,11 +179,11 @@ def follow_renaming(
 
     `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that network.
     """
-    home = old.partition("/")[0]
+    home = network_in(old)
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
     for network, name, spec in select(database, fields, _SPEC.contains('"wiring":[{')):
         # Within its own network, an address does not contain the network.
-        start = f"{home}/" if network == home else ""
+        start = address_prefix(home) if network == home else ""
         ends, names = (old.removeprefix(start), new.removeprefix(start)), plugs if start else {}
         if not ends[0]:
             continue

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -154,7 +155,9 @@ def with_sockets(bare: Processor, found: list[OwnSocket]) -> Processor:
     return structs.replace(
         bare,
         spec=structs.replace(bare.spec, sockets=tuple(own for own, _ in found)),
-        paused_sockets=tuple(f"{bare.name}.{own.name}" for own, is_paused in found if is_paused),
+        paused_sockets=tuple(
+            socket_name(bare.name, own.name) for own, is_paused in found if is_paused
+        ),
     )
 
 
@@ -166,7 +169,7 @@ def refuse_in_rollout(
     for (name,) in select(database, [ProcessorRow.name], *where, order=(ProcessorRow.name,)):
         if names is None or name in names:
             raise Refused(
-                f"a rollout of {network}/{name} is in progress",
+                f"a rollout of {address_of(network, name)} is in progress",
                 remedy=f"wait for its verdict, or end it: flowctl rollout promote|abort {network}",
             )
 

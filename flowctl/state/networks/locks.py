@@ -11,11 +11,11 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import DEAD, TRASH, address_of, network_of, processor_of
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.cluster.rollouts import SCHEDULER
 from flowctl.model.networks.locks import Lock
-from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, exactly, insert, load, select, within
 from flowctl.state.db.tables import ObjectLockRow, PlugRow, SocketRow, TokenRow
@@ -93,7 +93,7 @@ def refuse(database: Database, broken: Sequence[Lock], who: str, *, force: bool 
     if is_permitted:
         return
     first = broken[0]
-    address = f"{first.network}/{first.name}" if first.name else first.network
+    address = address_of(first.network, first.name) if first.name else first.network
     other = f"remove the lock: flowctl unlock {first.kind} {address} --force"
     raise Refused(
         "; ".join(f"{lock.object} is {lock.sentence}" for lock in broken),
@@ -114,7 +114,7 @@ def _affected_processors(
     named = [name.partition("/")[::2] for name in entry.objects]
     found: dict[str, set[str]] = {}
     for queue in (name for kind, name in named if kind == "queue"):
-        found.setdefault(queue.partition(".")[0], set()).update(_consumers(database, queue))
+        found.setdefault(network_of(queue), set()).update(_consumers(database, queue))
     # New workers for the same recipe are no difference, nor are changes of calls.
     others = {name for kind, name in named if kind == "processor" and not entry.undoes}
     if changed or others or any(kind in {"secret", "network"} for kind, _ in named):
@@ -127,7 +127,7 @@ def _processors(changed: Difference) -> set[str]:
     if changed.kind in {"processor", "requested", "gate"}:
         return {changed.name}
     if changed.kind in {"socket", "code", "pause"}:
-        return {_owner(changed.name)}
+        return {processor_of(changed.name)}
     if changed.kind == "lock":
         return {changed.name.removeprefix("processor/")}
     if changed.kind not in {"plug", "deployment"}:
@@ -135,7 +135,9 @@ def _processors(changed: Difference) -> set[str]:
     found: set[str] = set()
     for value in (changed.before, changed.after):
         spec: dict[str, Any] = msgspec.to_builtins(value) or {}
-        found |= {_owner(spec[key]) for key in ("source", "target", "processor") if key in spec}
+        found |= {
+            processor_of(spec[key]) for key in ("source", "target", "processor") if key in spec
+        }
     return found
 
 
@@ -144,10 +146,6 @@ def _consumers(database: Database, queue: str) -> set[str]:
     origin, _, number = queue.rpartition(TRASH)
     queue = origin if "." in origin and "." not in number else queue
     direct = select(database, [SocketRow.processor], SocketRow.queue == queue.removesuffix(DEAD))
-    own = PlugRow.network == queue.partition(".")[0]
+    own = PlugRow.network == network_of(queue)
     carried = select(database, [PlugRow.source, PlugRow.target], own, PlugRow.queue == queue)
-    return {_owner(name) for row in (*direct, *carried) for name in row}
-
-
-def _owner(socket: str) -> str:
-    return socket.partition(".")[0]
+    return {processor_of(name) for row in (*direct, *carried) for name in row}

@@ -13,6 +13,16 @@ from typing import cast
 from msgspec import structs
 
 from flowctl.errors import NotFound, Refused
+from flowctl.model.addresses import (
+    address_of,
+    address_prefix,
+    has_network,
+    network_in,
+    processor_of,
+    socket_name,
+    split_address,
+    split_socket,
+)
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.flow import Plug, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, links_networks
@@ -36,12 +46,12 @@ def from_network(database: Database, network: str) -> list[Plug]:
             plug,
             spec=structs.replace(
                 plug.spec,
-                source=plug.spec.source.removeprefix(f"{network}/"),
-                target=f"{plug.network}/{plug.spec.target}",
+                source=plug.spec.source.removeprefix(address_prefix(network)),
+                target=address_of(plug.network, plug.spec.target),
             ),
         )
         for plug in links(database)
-        if plug.spec.source.startswith(f"{network}/")
+        if plug.spec.source.startswith(address_prefix(network))
     ]
 
 
@@ -49,8 +59,8 @@ def filled_arguments(database: Database, network: str) -> dict[str, frozenset[st
     """Return the arguments that plugs of other networks fill, by the socket of this one."""
     found = defaultdict[str, frozenset[str]](frozenset)
     for plug in links(database):
-        if plug.spec.argument and plug.spec.target.startswith(f"{network}/"):
-            found[plug.spec.target.removeprefix(f"{network}/")] |= {plug.spec.argument}
+        if plug.spec.argument and plug.spec.target.startswith(address_prefix(network)):
+            found[plug.spec.target.removeprefix(address_prefix(network))] |= {plug.spec.argument}
     return dict(found)
 
 
@@ -79,8 +89,8 @@ def _check_changed_ends(database: Database, changes: Changes) -> None:
     if not changed:
         return
     for plug in links(database):
-        network, _, socket = _outer_end(plug.spec).partition("/")
-        if network == changes.network and changed & {socket, socket.partition(".")[0]}:
+        network, socket = split_address(_outer_end(plug.spec))
+        if network == changes.network and changed & {socket, processor_of(socket)}:
             try:
                 _check_plug(database, plug.spec)
             except Refused as error:
@@ -99,12 +109,12 @@ def _check_cycles(database: Database, changes: Changes) -> None:
     for plug in flow_queries.plugs(database, PlugRow.network.in_(sorted(networks))):
         if not plug.spec.allow_cycle:
             source, target = (
-                end if "/" in end else f"{plug.network}/{end}"
+                end if has_network(end) else address_of(plug.network, end)
                 for end in (plug.spec.source, plug.spec.target)
             )
             edges[source][target] = None
     for cycle in cycles(edges):
-        passed = {socket.partition("/")[0] for socket in cycle}
+        passed = {network_in(socket) for socket in cycle}
         if len(passed) > 1 and changes.network in passed:
             raise Refused(
                 f"a cycle through several networks: {' -> '.join(cycle)}",
@@ -114,7 +124,7 @@ def _check_cycles(database: Database, changes: Changes) -> None:
 
 def _connected_networks(between: Sequence[Plug], network: str) -> set[str]:
     """Return a network with all that plugs connect it with, directly or through others."""
-    pairs = [{plug.network, _outer_end(plug.spec).partition("/")[0]} for plug in between]
+    pairs = [{plug.network, network_in(_outer_end(plug.spec))} for plug in between]
     found, size = {network}, 0
     while len(found) > size:
         size = len(found)
@@ -133,7 +143,7 @@ def refuse_linked(database: Database, network: str, name: str = "") -> None:
     Raises:
         Refused: there is such a plug.
     """
-    address = f"{network}/{name}"
+    address = address_of(network, name)
     for plug in links(database):
         for end in (plug.spec.source, plug.spec.target):
             if end == address or end.startswith(f"{address}." if name else address):
@@ -144,7 +154,7 @@ def _refusal(database: Database, plug: Plug, reason: str) -> Refused:
     """Return the error for a change that a plug prevents; it names only what the user may see."""
     if not select(database, [NetworkRow.name], NetworkRow.name == plug.network):
         return Refused(f"a plug that you cannot see {reason}", remedy="ask an administrator")
-    name = f"{plug.network}/{plug.name}"
+    name = plug.address
     return Refused(f"plug {name} {reason}", remedy=f"delete it first: flowctl delete plug {name}")
 
 
@@ -153,8 +163,8 @@ def _check_plug(database: Database, spec: PlugSpec) -> None:
     if not links_networks(spec):
         return
     address = _outer_end(spec)
-    network, _, name = address.partition("/")
-    processor, _, own = name.partition(".")
+    network, name = split_address(address)
+    processor, own = split_socket(name)
     where = exactly(ProcessorRow, network=network, name=processor)
     owner = next((found.spec for found in flow_queries.processors(database, *where)), None)
     socket = next((item for item in owner.sockets if item.name == own), None) if owner else None
@@ -171,7 +181,7 @@ def _check_target(address: str, owner: ProcessorSpec, socket: SocketSpec) -> Non
     if owner.type is ProcessorType.DATA or (owner.type in CANVASES and socket.name == COMPLETE):
         raise Refused(f"{address} has no input", remedy="lead the plug to another socket")
     if socket.wait_all:
-        network = address.partition("/")[0]
+        network = network_in(address)
         raise Refused(
             f"{address} waits for all plugs of its own network",
             remedy=f"write the plug into the recipe of {network} instead",
@@ -183,8 +193,8 @@ def _check_source(address: str, owner: ProcessorSpec, spec: PlugSpec) -> None:
     from flowctl.recipe.load.nodes import check_ends
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
-    if owner.type in CANVASES and spec.source == f"{owner.name}.{START}":
-        end = f"{address.partition('.')[0]}.{COMPLETE}"
+    if owner.type in CANVASES and spec.source == socket_name(owner.name, START):
+        end = socket_name(processor_of(address), COMPLETE)
         raise Refused(f"{address} has no output", remedy=f"lead the plug from {end}")
     notes = Notes()
     check_ends("plug", spec, {owner.name: owner}, notes)

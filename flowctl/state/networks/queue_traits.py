@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flowctl.model.addresses import network_of
 from flowctl.model.calls.messages import PRIORITIES, rank_of
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.state.db.bulk_sql import delete_keys, insert_new
@@ -48,7 +49,7 @@ class QueueTraits(Repository):
     @reading
     def owner(self, queue: str) -> tuple[Socket, Plug | None] | None:
         """Return the socket that consumes a queue, and the plug if it is that of one; None for other queues."""
-        database, network = self.database, queue.partition(".")[0]
+        database, network = self.database, network_of(queue)
         own = SocketRow.network == network
         if sockets := flow_queries.sockets(database, own, SocketRow.queue == queue):
             return sockets[0], None

@@ -11,6 +11,7 @@ from typing import Any
 
 from peewee import SQL, fn
 
+from flowctl.model.addresses import named_queue
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
@@ -117,7 +118,7 @@ def remove_if_idle(database: Database, network: str, processor: str) -> bool:
     if not delete(database, ProcessorRow, *where):
         return False
     for name in names:
-        end_waits(database, f"{network}.{name}")
+        end_waits(database, named_queue(network, name))
     remove_lock(database, network, processor)
     record(database, "processor", processor, "removed", network=network)
     return True

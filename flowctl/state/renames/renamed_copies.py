@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.errors import Refused
-from flowctl.model.networks.embedding import owner
+from flowctl.model.addresses import address_of, processor_of, split_address
 from flowctl.model.networks.flow import Original, ProcessorSpec
 from flowctl.recipe.load.new_names import renamed_socket
 from flowctl.state.db.database import Database
@@ -40,9 +40,9 @@ def users(database: Database, address: str) -> list[str]:
 
     Networks that the user cannot see are left out.
     """
-    network, _, name = address.partition("/")
+    network, name = split_address(address)
     if name:
-        processor = owner(name)
+        processor = processor_of(name)
         found = {copy.network for copy in copies(database, network, processor, processor)}
     else:
         found = set(embedded_networks.users(database.unlimited, network))
@@ -110,9 +110,9 @@ def check(database: Database, network: str, name: str, renamed: Sequence[Renamed
     where = exactly(ProcessorRow, network=network, name=name)
     for (spec,) in select(database, [ProcessorRow.spec], *where):
         if spec.original:
-            whole = f"{spec.original.network}/{spec.original.name}"
+            whole = address_of(spec.original.network, spec.original.name)
             remedy = f"rename the original: flowctl rename processor {whole} NAME"
-            raise Refused(f"{network}/{name} is a copy of {whole}", remedy=remedy)
+            raise Refused(f"{address_of(network, name)} is a copy of {whole}", remedy=remedy)
     for copy in renamed:
         _refuse_hidden(database, copy.network, network)
 

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from msgspec import structs
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import network_in
 from flowctl.model.networks.flow import Plug, Processor
 from flowctl.model.networks.naming import kept_name, plug_queue
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
@@ -26,7 +27,7 @@ def users(database: Database, address: str) -> list[str]:
     Networks that the user cannot see are left out.
     """
     found = _networks(_plugs(database, address), _callers(database, address))
-    found.discard(address.partition("/")[0])
+    found.discard(network_in(address))
     return sorted(name for name in found if is_visible(database, name))
 
 
@@ -67,7 +68,7 @@ def _end(plug: Plug, address: str) -> str:
 
 def _callers(database: Database, address: str) -> list[Processor]:
     """Return the processors of other networks whose canvases call such sockets."""
-    others = ProcessorRow.network != address.partition("/")[0]
+    others = ProcessorRow.network != network_in(address)
     mentions = ProcessorRow.spec.cast("TEXT").contains(address)
     found = flow_queries.processors(database.unlimited, others, mentions)
     return [

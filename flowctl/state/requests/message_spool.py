@@ -11,8 +11,8 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import Unavailable
+from flowctl.model.addresses import DEAD
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.networks.naming import DEAD
 from flowctl.state.db.fields import encode, micros
 
 COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")

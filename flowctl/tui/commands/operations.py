@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
@@ -93,7 +94,7 @@ def _renamed_message(_control: Control, target: Target, _network: str) -> str:
 
 
 def _copied_message(_control: Control, target: Target, made: Copied) -> str:
-    name = f"{made.network}/{made.name}" if made.name else made.network
+    name = address_of(made.network, made.name) if made.name else made.network
     return f"{target.kind} {target.address} copied to {name}"
 
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from flowctl.model.addresses import address_of
 from flowctl.render.basics.lines import Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
@@ -115,7 +116,9 @@ class Tour(Bar):
         if view.word != "graph":
             return _TO_GRAPH
         target = view.target()
-        is_selected = target is not None and target.address == f"{demo.NETWORK}/{step.processor}"
+        is_selected = target is not None and target.address == address_of(
+            demo.NETWORK, step.processor
+        )
         return step.act if is_selected else step.select
 
     def _key(self, action: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
-from flowctl.model.networks.naming import DEAD
+from flowctl.model.addresses import DEAD
 from flowctl.render.basics.boxes import fit
 from flowctl.render.basics.lines import Line, Span, cut_off, line, wrap_words
 from flowctl.render.basics.text_width import size

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from flowctl.model.addresses import address_of
+
 
 @dataclass(frozen=True)
 class Target:
@@ -28,7 +30,7 @@ class Target:
     def address(self) -> str:
         """The name with its network, as services and commands accept it."""
         if self.network and self.kind in SCOPED:
-            return f"{self.network}/{self.name}"
+            return address_of(self.network, self.name)
         return self.name
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 from textual.widget import Widget
 
+from flowctl.model.addresses import address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.render.basics.lines import Line, Span, wrap_words
@@ -48,7 +49,7 @@ def _calls(control: Control, target: Target, *, repeated: bool = False) -> list[
 def _retry(control: Control, target: Target, _argument: str) -> str:
     socket, kind = _parts(target)
     if not kind:
-        dead = queues.find(control, f"{target.network}/{socket}", dead=True)
+        dead = queues.find(control, address_of(target.network, socket), dead=True)
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
@@ -60,7 +61,7 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
 def _forget(control: Control, target: Target, _argument: str) -> str:
     socket, kind = _parts(target)
     if not kind:
-        dead = queues.find(control, f"{target.network}/{socket}", dead=True)
+        dead = queues.find(control, address_of(target.network, socket), dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
     found = _calls(control, target, repeated=True)
     return f"{target.name}: {plural(removed_failures.remove(control, found), 'failure')} deleted"
@@ -72,7 +73,9 @@ def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
         scope = ["-n", target.network] if target.network else []
         sure = ["-y"] if verb == "rm" else []
         if not kind:
-            return line("flowctl", "queue", dead, f"{target.network}.{socket}.dead", *sure)
+            return line(
+                "flowctl", "queue", dead, dead_queue(queue_of(target.network, socket)), *sure
+            )
         which = "--socket", socket, "--type", kind, *_selectors(target).options()
         return line("flowctl", *scope, "errors", verb, *which, *sure)
 
@@ -137,7 +140,11 @@ class Failures(ListView):
                 control, selected.network, selectors.applied(control, CallFilter())
             )
             if selected.processor:
-                found = [item for item in found if item.socket.startswith(f"{selected.processor}.")]
+                found = [
+                    item
+                    for item in found
+                    if item.socket.startswith(socket_prefix(selected.processor))
+                ]
             now = control.clock.now()
             return board(table(found, now, lambda g: explained((g.network, g.socket, g.type))))
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import DEAD, network_of
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.model.networks.naming import DEAD
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import Board, Row, board, in_order
 from flowctl.render.basics.tones import Tone
@@ -151,7 +151,7 @@ class Messages(ListView, AboutMessages):
     def row_target(self, row: Row) -> Target:
         """Return the message of a row with its queue."""
         queue = self.reading.value.queue
-        network = queue.partition(".")[0]
+        network = network_of(queue)
         return Target("message", row.name, network, {**row.document, "queue": queue})
 
     def heading(self) -> list[Span]:
@@ -213,7 +213,7 @@ class MessageView(TextView, AboutMessages):
         queue, name = self.address()
         run = self.reading.value[0].run_id if self.reading.value else ""
         return Target(
-            "message", name, queue.partition(".")[0], {"queue": queue, "id": name, "run_id": run}
+            "message", name, network_of(queue), {"queue": queue, "id": name, "run_id": run}
         )
 
     def do_enter(self) -> None:

@@ -10,8 +10,8 @@ import pytest
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, Refused, StateUnavailable
+from flowctl.model.addresses import TRASH
 from flowctl.model.cluster.requests import RequestKind
-from flowctl.model.networks.naming import TRASH
 from flowctl.services import requested_queues
 from flowctl.services.control import Control
 from flowctl.services.requested_queues import RequestedQueues

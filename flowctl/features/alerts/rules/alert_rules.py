@@ -20,6 +20,7 @@ from msgspec import structs
 
 from flowctl.config import toml_source
 from flowctl.config.toml_source import Written
+from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.model.cluster.alerts import METRICS, Rule
 from flowctl.model.networks.naming import nearest
 from flowctl.planning.findings import WAITING
@@ -138,7 +139,9 @@ def sentence(rule: Rule, network: str, name: str, value: float, finding: str = "
     >>> sentence(DEFAULTS[4], "shop", "parse", 0, "shop/parse is starting, concurrency 0 of 1")
     'shop/parse is starting, concurrency 0 of 1'
     """
-    place = name if not network or name.startswith(f"{network}.") else f"{network}/{name}"
+    place = (
+        name if not network or name.startswith(queue_prefix(network)) else address_of(network, name)
+    )
     limit = limit_text(rule) + (f" for {duration(rule.hold)}" if rule.hold else "")
     if rule.metric not in MEASUREMENTS:
         noun = "executors" if rule.metric == "running" else rule.metric

@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 
 from msgspec import Struct
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.alerts import Rule
 
 Subject = tuple[str, str, str, str]
@@ -72,7 +73,7 @@ def _watched_values(
     for rule in rules:
         if rule.enabled:
             for network, name, value in by_metric.get((rule.kind, rule.metric), ()):
-                if fnmatchcase(f"{network}/{name}" if network else name, rule.objects):
+                if fnmatchcase(address_of(network, name) if network else name, rule.objects):
                     yield rule, (rule.name, rule.kind, network, name), value
 
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from msgspec import Struct
 
+from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.access.redaction import Redactor
 from flowctl.text.formatting import age, first_of, one_line, plural, printable
@@ -99,8 +100,8 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
 
 
 def _place(alert: ReportedAlert) -> str:
-    is_complete = not alert.network or alert.object.startswith(f"{alert.network}.")
-    return alert.object if is_complete else f"{alert.network}/{alert.object}"
+    is_complete = not alert.network or alert.object.startswith(queue_prefix(alert.network))
+    return alert.object if is_complete else address_of(alert.network, alert.object)
 
 
 def _verb(alert: ReportedAlert) -> str:

@@ -13,6 +13,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.model.addresses import address_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import health
@@ -48,7 +49,7 @@ def processor(
     session, limit = session_of(ctx), seconds(timeout)
     with session.control(timeout=limit) as control:
         made = copies.copy_processor(control, name, target)
-        _show(session, made, f"processor {name} copied to {made.network}/{made.name}")
+        _show(session, made, f"processor {name} copied to {address_of(made.network, made.name)}")
         if wait:
             outcome = health.await_processors(
                 control,
@@ -97,7 +98,7 @@ def _show(session: Session, made: Copied, message: str) -> None:
     for secret in made.missing_secrets:
         print_message(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
     if made.schedules:
-        first = f"{made.network}/{made.schedules[0]}"
+        first = address_of(made.network, made.schedules[0])
         what = first_of(made.schedules)
         print_message(
             session.flags,

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from flowctl.features.editor.rules.plug_ends import PlugEnd, PlugEnds
+from flowctl.model.addresses import socket_name
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.networks.flow import (
     Join,
@@ -144,7 +145,7 @@ def _with_join(processor: ProcessorSpec, name: str, join: Join | None) -> Proces
     sockets = tuple(
         structs.replace(socket, join=join)
         if join
-        and f"{processor.name}.{socket.name}" == name
+        and socket_name(processor.name, socket.name) == name
         and socket.join in (Join(), Join(by_run=True))
         else socket
         for socket in processor.sockets
@@ -155,7 +156,7 @@ def _with_join(processor: ProcessorSpec, name: str, join: Join | None) -> Proces
 def _has_other_schedule(spec: NetworkSpec, source: str, others: Sequence[str]) -> bool:
     """Return whether a schedule starts the runs of a socket, and none of those of the others."""
     scheduled = {
-        f"{processor.name}.{socket.name}"
+        socket_name(processor.name, socket.name)
         for processor in spec.processors
         for socket in processor.sockets
         if socket.schedule

@@ -25,6 +25,7 @@ from flowctl.features.editor.rules.form_document import (
     with_shared_user,
 )
 from flowctl.features.editor.rules.form_text import describe_kind, format_value, parse_value
+from flowctl.model.addresses import socket_name, split_socket
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load import canvases
@@ -194,7 +195,7 @@ def path_of(kind: str, name: str) -> Path:
     >>> path_of("socket", "price.total"), path_of("network", "shop")
     (('processors', 'price', 'sockets', 'total'), ())
     """
-    owner, _, own = name.partition(".")
+    owner, own = split_socket(name)
     if kind == "socket":
         return ("processors", owner, "sockets", own)
     return () if kind == "network" else (f"{kind}s", name)
@@ -209,7 +210,7 @@ def object_at(path: Path) -> tuple[str, str, Path]:
     ('network', '', ('agents',))
     """
     if path[2:3] == ("sockets",) and path[3:]:
-        return "socket", f"{path[1]}.{path[3]}", path[4:]
+        return "socket", socket_name(path[1], path[3]), path[4:]
     return (path[0][:-1], path[1], path[2:]) if path[1:] else ("network", "", path)
 
 
@@ -243,7 +244,7 @@ def _choices(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
         return ()
     if key.kind in (scalars.END, scalars.ADDRESS):
         return tuple(
-            f"{own.name}.{socket.name}" for own in spec.processors for socket in own.sockets
+            socket_name(own.name, socket.name) for own in spec.processors for socket in own.sockets
         )
     if key.name == "processor":
         return tuple(processor.name for processor in spec.processors)

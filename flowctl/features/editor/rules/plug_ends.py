@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.model.networks.embedding import owner
+from flowctl.model.addresses import processor_of, short_name_of, socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.recipe.load.embedding import Networks, carriers, parts_of
 from flowctl.recipe.load.nodes import check_ends
@@ -30,12 +30,12 @@ class PlugEnds:
         copies = [copy for part in parts for copy in part.processors({})]
         self._processors = {item.name: item for item in (*spec.processors, *copies)}
         own = {
-            f"{processor.name}.{socket.name}": PlugEnd(processor, socket)
+            socket_name(processor.name, socket.name): PlugEnd(processor, socket)
             for processor in self._processors.values()
             for socket in processor.sockets
         }
         inside = {copy.name for copy in copies}
-        self.sockets = {name: end for name, end in own.items() if owner(name) not in inside}
+        self.sockets = {name: end for name, end in own.items() if processor_of(name) not in inside}
         self.sockets |= {name: own[socket] for name, socket in names.items() if socket in own}
         self.plugs = [wire for plug in spec.plugs for wire in self._carriers(plug, Notes())]
         """The plugs that carry the messages, also those within the networks that it uses."""
@@ -43,7 +43,7 @@ class PlugEnds:
 
     def of(self, name: str) -> list[str]:
         """Return the sockets of a processor, or the one with this name."""
-        return [socket for socket in self.sockets if name in (owner(socket), socket)]
+        return [socket for socket in self.sockets if name in (processor_of(socket), socket)]
 
     def entries(self, user: str) -> dict[str, str]:
         """Return the copied sockets by which values enter the network of a processor, by their names for plugs."""
@@ -67,14 +67,14 @@ class PlugEnds:
         for processor in spec.processors:
             part = self._parts.get(processor.name)
             words = [
-                end.partition(".")[2]
+                short_name_of(end)
                 for end in (plug.source, plug.target)
-                if part and owner(end) == processor.name
+                if part and processor_of(end) == processor.name
             ]
             chosen = {
                 word: part.user.open_sockets[word]
                 for word in words
-                if part and part.user.open_sockets[word].partition(".")[2] != word
+                if part and short_name_of(part.user.open_sockets[word]) != word
             }
             names = processor.open_sockets | chosen
             processors.append(

@@ -13,6 +13,7 @@ from flowctl.features.editor.views.network_editor import NetworkEditor, check_na
 from flowctl.features.editor.views.processor_editor import ProcessorEditor
 from flowctl.features.editor.views.settings_editor import SettingsEditor
 from flowctl.features.graph.drawing.cursor import Item
+from flowctl.model.addresses import split_name
 from flowctl.model.networks.library import LibraryEntry
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.render.basics.lines import line
@@ -101,7 +102,7 @@ class AddMenu:
             return known
         exact = [option for option in known if option[0].text.split()[0] == text]
         known = [option for option in known if option not in exact]
-        network, _, name = text.rpartition("/")
+        network, name = split_name(text)
         network = network or self._network_editor.network
         try:
             self._processor_editor.check_new(network, name)

@@ -14,8 +14,8 @@ from flowctl.errors import Refused
 from flowctl.features.editor.services import code_files
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.processor_editor import ProcessorEditor, code_problem
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
-from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import ProcessorSpec, Socket, SourceKind
 from flowctl.recipe.editing.draft_edits import with_processor
 from flowctl.recipe.load.nodes import is_without_code
@@ -74,7 +74,7 @@ class CodeEditor:
         if target.kind in _WITHOUT_CODE:
             self._recipes.edit(target)
         elif editor.is_in_graph and target.kind in ("processor", "socket"):
-            name = target.name.partition(".")[0]
+            name = processor_of(target.name)
             editor.attempt(partial(self._open, target, editor.network, name))
         else:
             editor.read_network(partial(_processor_of, target), partial(self._open, target))
@@ -83,7 +83,7 @@ class CodeEditor:
         """Edit the code of the selected processor in the draft."""
         editor, target = self._network_editor, self._screen.view.target()
         assert target is not None, "the action needs one"
-        name = target.name.partition(".")[0]
+        name = processor_of(target.name)
         editor.attempt(partial(self._open, target, editor.network, name, in_draft=True))
 
     def _open(self, target: Target, network: str, name: str, *, in_draft: bool = False) -> None:
@@ -202,7 +202,7 @@ class CodeEditor:
         """Return the first call of a processor that failed in the trial run."""
         trial = self._screen.trials.get(processor.network)
         tried = [records.call for records in failures(trial.calls)] if trial else []
-        return next((call for call in tried if owner(call.socket) == processor.name), None)
+        return next((call for call in tried if processor_of(call.socket) == processor.name), None)
 
     def _point_at_failure(
         self, panel: CodePanel, target: Target, processor: Target, file: str
@@ -307,7 +307,7 @@ def _no_code(name: str, spec: ProcessorSpec | None) -> Refused:
 def _processor_of(target: Target, control: Control) -> tuple[str, str]:
     """Return the network and the name of the processor that an object belongs to."""
     if target.kind == "failure":
-        return target.network, target.name.partition(".")[0]
+        return target.network, processor_of(target.name)
     return editing.place_of(control, target.kind, target.address)
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.features.editor.views.network_editor import NetworkEditor, check_name
 from flowctl.features.graph.drawing.cursor import Item
+from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.copies import free_names, with_copies
 from flowctl.recipe.editing import draft as drafted
@@ -66,7 +67,7 @@ class DraftCopies:
         """Copy to a place such as `price-2` or `billing/price`; for several processors it is a network."""
         if not text:
             raise Refused("nothing was copied")
-        network, _, name = text.rpartition("/") if len(chosen) == 1 else (text, "", "")
+        network, name = split_name(text) if len(chosen) == 1 else (text, "")
         network = network or source.name
         for entered in filter(None, (network, name)):
             check_name(entered)
@@ -112,7 +113,7 @@ class DraftCopies:
             draft,
         )
         scheduled = [
-            f"{names[spec.name]}.{socket.name}"
+            socket_name(names[spec.name], socket.name)
             for spec in source.processors
             for socket in spec.sockets
             if spec.name in names and socket.schedule and not socket.schedule.paused

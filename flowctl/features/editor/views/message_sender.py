@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.editor.views.socket_menu import choose_socket
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
@@ -78,7 +79,7 @@ class MessageSender:
             self._screen.show_message(error.message, Tone.WARN)
             self._prompt(spec, socket, text)
             return
-        address = f"{spec.name}/{socket}"
+        address = address_of(spec.name, socket)
 
         def act(control: Control) -> str:
             (call_id,) = calls.send(control, sockets.find(control, address), [payload], options)

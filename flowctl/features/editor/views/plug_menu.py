@@ -11,7 +11,7 @@ from flowctl.features.editor.rules.plug_ends import PlugEnds
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph
-from flowctl.model.networks.embedding import owner
+from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
 from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.render.basics.lines import Line, Span, line
@@ -104,7 +104,7 @@ class PlugMenu:
 
     def _connect(self, plug: PlugSpec, ends: PlugEnds) -> None:
         editor = self._network_editor
-        words, item = f"connect {plug.source} to {plug.target}", Item(owner(plug.target))
+        words, item = f"connect {plug.source} to {plug.target}", Item(processor_of(plug.target))
 
         def change(spec: NetworkSpec) -> NetworkSpec:
             return add_plug(ends.with_names(spec, plug), plug)

@@ -18,9 +18,9 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.features.graph.views.trial_notes import summary
 from flowctl.features.monitoring.rules.folded_graphs import shown_names
+from flowctl.model.addresses import address_of, processor_of, socket_name
 from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs, Trial
-from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.editing.draft_edits import sockets_of
 from flowctl.render.basics.lines import Line, line
@@ -50,7 +50,7 @@ class Start:
     @property
     def address(self) -> str:
         """The socket with its network."""
-        return f"{self.spec.name}/{self.socket}"
+        return address_of(self.spec.name, self.socket)
 
 
 class TrialRunner:
@@ -93,7 +93,7 @@ class TrialRunner:
     def _again(self, spec: NetworkSpec) -> list[Option]:
         """Return the option that repeats the last run with the present code; none if its socket is gone."""
         start = Start(spec, self._began.get(spec.name, ""))
-        if start.socket not in sockets_of(spec, owner(start.socket)):
+        if start.socket not in sockets_of(spec, processor_of(start.socket)):
             return []
         payload = self._last[start.address]
         text = body_text(payload)
@@ -231,7 +231,7 @@ class TrialRunner:
         screen.trials[start.spec.name] = trial
         failed = failures(trial.calls)
         socket = failed[0].call.socket if failed else start.socket
-        if not self._draw(start, Item(trial.shown.get(owner(socket), socket))):
+        if not self._draw(start, Item(trial.shown.get(processor_of(socket), socket))):
             screen.show_message(f"{start.address}:{summary(trial).text}")
         elif failed and screen.panel is None:
             self._show_calls(trial)
@@ -271,7 +271,7 @@ def _scheduled_inputs(start: Start) -> Iterator[KnownInput]:
     """Yield the input of the scheduled calls of a socket, if it has one."""
     for processor in start.spec.processors:
         for socket in processor.sockets:
-            name, schedule = f"{processor.name}.{socket.name}", socket.schedule
+            name, schedule = socket_name(processor.name, socket.name), socket.schedule
             if name == start.socket and schedule and schedule.payload != "null":
                 payload = calls.json_payload(schedule.payload)
                 yield KnownInput(id="", status="the input of its schedule", payload=payload)

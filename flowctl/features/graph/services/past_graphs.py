@@ -25,6 +25,7 @@ from flowctl.features.monitoring.services.flow_graphs import (
     depths_at,
     queue_samples,
 )
+from flowctl.model.addresses import address_prefix, processor_of, queue_prefix
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.flow import NetworkSpec, Processor, Topology
 from flowctl.model.networks.topology import topology_of
@@ -96,7 +97,7 @@ def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Nam
     """Return the names of a network since a moment, in order: records keep the name of their time."""
     found, until = [], control.clock.now()
     for change in reversed(control.store.renaming.history().renamings):
-        if change.new == f"{network}." and change.at >= moment:
+        if change.new == queue_prefix(network) and change.at >= moment:
             found.append(_Name(network, change.at, until))
             network, until = change.old.removesuffix("."), change.at
     return (_Name(network, moment, until), *reversed(found))
@@ -177,7 +178,7 @@ class _Records:
     def concurrency(self) -> dict[str, dict[str, int]]:
         """The last measurements of each processor, by metric."""
         found: dict[str, dict[str, int]] = {}
-        since, prefix = self.moment - UNCHANGED, f"{self.former}/"
+        since, prefix = self.moment - UNCHANGED, address_prefix(self.former)
         for sample in self.control.store.scheduling.samples(
             "processor", "", "", since, self.moment
         ):
@@ -234,7 +235,7 @@ class _Records:
             for name, numbers in found.overlay.processors.items()
         }
         sockets = {
-            name: with_state(numbers, processors[name.partition(".")[0]])
+            name: with_state(numbers, processors[processor_of(name)])
             for name, numbers in found.overlay.sockets.items()
         }
         overlay = Overlay(plugs=found.overlay.plugs, processors=processors, sockets=sockets)

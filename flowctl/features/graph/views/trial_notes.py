@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from flowctl.features.graph.drawing.cursor import Item
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Result
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.local_run import Trial
-from flowctl.model.networks.embedding import owner
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import Span
@@ -89,7 +89,7 @@ def _by_item(trial: Trial) -> dict[Item, list[CallRecords]]:
         call = records.call
         items = [Item(call.plug, True)] if call.plug else []
         if call.status is not CallStatus.JOINED:  # its value is part of another call
-            items += [Item(call.socket), Item(owner(call.socket))]
+            items += [Item(call.socket), Item(processor_of(call.socket))]
         items += [Item(trial.shown.get(item.name, item.name), item.is_edge) for item in items]
         for item in dict.fromkeys(items):
             found[item].append(records)
@@ -98,7 +98,7 @@ def _by_item(trial: Trial) -> dict[Item, list[CallRecords]]:
 
 def _calls_through(found: Records) -> Records:
     """Return the calls of a card; for that of a network only the last ones, with the values that entered it."""
-    if len({owner(records.call.socket) for records in found}) < 2:
+    if len({processor_of(records.call.socket) for records in found}) < 2:
         return found
     known: dict[str, CallRecords] = {records.call.id: records for records in found}
     senders = {records.call.parent for records in found}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
 
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.states import GONE, HALTED, SERVING, DeploymentStatus, WorkerStatus
 from flowctl.services import waiting
@@ -72,7 +73,7 @@ def _progress(
         if deployment is None or _is_replaced(before, workers.get(key), deployment, key in broken):
             continue
         if reason := _obstacle(before, workers.get(key), deployment):
-            name = f"{deployment.network}/{deployment.processor}"
+            name = address_of(deployment.network, deployment.processor)
             sentence = f"{name} has no new worker: {reason}"
             return waiting.ConditionState(False, sentence, f"flowctl why {name}", ERROR_GRACE)
         pending.append(workers.get(key, before))
@@ -107,5 +108,5 @@ def _sentence(control: Control, pending: Sequence[Worker]) -> str:
     busy = [worker for worker in pending if _is_ending(worker) and worker.busy]
     if busy:
         return running_calls.of_draining_workers(control, busy)
-    names = sorted({f"{worker.network}/{worker.processor}" for worker in pending})
+    names = sorted({address_of(worker.network, worker.processor) for worker in pending})
     return f"waiting for the new workers of {first_of(names)}" if names else ""

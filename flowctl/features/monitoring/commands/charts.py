@@ -13,6 +13,7 @@ from flowctl.cli.frame.watch import in_place, is_screen
 from flowctl.errors import InvalidInput
 from flowctl.features.monitoring.services import chart_pages, metrics
 from flowctl.features.monitoring.text import stats
+from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import kind_of
@@ -61,7 +62,7 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
 def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
     word, _, name = address.partition("/")
     if word == "page":
-        network, _, page = name.rpartition("/")
+        network, page = split_name(name)
         if not (network := network or control.settings.network):
             raise InvalidInput(
                 f'page "{page}" needs its network', remedy=f"write page/NETWORK/{page}"

@@ -13,11 +13,11 @@ from flowctl.broker.base import Depth
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
+from flowctl.model.addresses import DEAD, address_of
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import AgentStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.control import Control
@@ -97,7 +97,7 @@ def fleet_values(fleet: Fleet) -> dict[Series, float]:
     shares += [(item.network, item.processor, {"busy": item.busy}) for item in fleet.workers]
     for network, processor, share in shares:
         for metric, value in share.items():
-            values["processor", f"{network}/{processor}", metric] += value
+            values["processor", address_of(network, processor), metric] += value
             values["network", network, metric] += value
     return values
 

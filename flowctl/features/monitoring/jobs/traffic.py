@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from flowctl.broker.base import Depth
+from flowctl.model.addresses import address_of, network_of, processor_of
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.calls.call_totals import OUTCOMES
 from flowctl.model.cluster.charts import BY_VERSION, Traffic, bucket_of
@@ -71,11 +72,11 @@ class TrafficMeter:
         versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
         for (network, socket, _, version), traffic in self._inputs.items():
             if version:
-                versions[f"{network}/{socket.partition('.')[0]}", version].add(traffic)
+                versions[address_of(network, processor_of(socket)), version].add(traffic)
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth:
                 found["queue", queue].add(traffic)
-                found["network", queue.partition(".")[0]].add(traffic)
+                found["network", network_of(queue)].add(traffic)
         return [
             Sample(at=now, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)
             for (kind, name), traffic in found.items()

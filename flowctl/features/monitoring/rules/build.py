@@ -15,6 +15,14 @@ from types import MappingProxyType
 
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import (
+    address_prefix,
+    has_network,
+    network_in,
+    processor_of,
+    short_name_of,
+    split_name,
+)
 from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.text.formatting import duration, plural
@@ -120,7 +128,7 @@ def build(
                 name=processor.name,
                 processor=processor.name,
                 rows=(
-                    *([f"{processor.spec.network}/"] if processor.spec.network else ()),
+                    *([address_prefix(processor.spec.network)] if processor.spec.network else ()),
                     *sockets.get(processor.name, ()),
                     *loops.get(processor.name, ()),
                 ),
@@ -222,14 +230,12 @@ def _card(socket: str) -> str:
     >>> _card("price.total"), _card("billing/price.total")
     ('price', 'billing/')
     """
-    network, slash, name = socket.rpartition("/")
-    return network + slash if slash else name.partition(".")[0]
+    return address_prefix(network_in(socket)) if has_network(socket) else processor_of(socket)
 
 
 def _within(socket: str) -> str:
     """Return the name of a socket within its card."""
-    _, slash, name = socket.rpartition("/")
-    return name if slash else name.partition(".")[2]
+    return split_name(socket)[1] if has_network(socket) else short_name_of(socket)
 
 
 def _way(plug: Plug) -> str:

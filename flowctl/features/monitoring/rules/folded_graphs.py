@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from msgspec import structs
 
 from flowctl.features.monitoring.rules.live import ProcessorLive, with_sum
-from flowctl.model.networks.embedding import copies_of, owner, with_totals
+from flowctl.model.addresses import processor_of, short_name_of, socket_name
+from flowctl.model.networks.embedding import copies_of, with_totals
 from flowctl.model.networks.flow import NetworkSpec, Plug, PlugSpec, Topology
 from flowctl.model.networks.naming import plug_name
 
@@ -26,7 +27,9 @@ def fold_copies(topology: Topology) -> Topology:
     }
     found = []
     for plug in topology.plugs:
-        source, target = (users.get(owner(end)) for end in (plug.spec.source, plug.spec.target))
+        source, target = (
+            users.get(processor_of(end)) for end in (plug.spec.source, plug.spec.target)
+        )
         if source is None and target is None:
             found.append(plug)
         elif source != target:
@@ -53,7 +56,9 @@ def _declared_plug(
         if plug.name.startswith(f"{name}-"):  # its results leave the network in several places
             return spec
     source, target = (
-        f"{users[owner(end)]}.{end.partition('.')[2]}" if owner(end) in users else end
+        socket_name(users[processor_of(end)], short_name_of(end))
+        if processor_of(end) in users
+        else end
         for end in (plug.spec.source, plug.spec.target)
     )
     return structs.replace(plug.spec, source=source, target=target)

@@ -8,6 +8,7 @@ from math import inf
 
 from msgspec import Struct
 
+from flowctl.model.addresses import short_name_of
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor, SocketSpec
 from flowctl.model.states import AgentStatus
@@ -64,7 +65,7 @@ def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
     """Return the stall of a processor that should run; None if its work moves, or may still do so."""
     processor = work.processor
     calls = long_calls(work.workers) or work.recorded
-    title = f"{processor.network}/{processor.name} is stalled"
+    title = f"{processor.address} is stalled"
     blocked = work.waiting + work.limited if work.still >= BLOCKING else 0
     for call in calls:
         seconds = (now - call.since).total_seconds()
@@ -122,7 +123,7 @@ def _timeout(processor: Processor, call: LongCall) -> float:
 
 def socket_of(processor: Processor, call: LongCall) -> SocketSpec | None:
     """Return the socket of a call; None if it was removed or renamed."""
-    name = call.socket.partition(".")[2]
+    name = short_name_of(call.socket)
     return next((socket for socket in processor.spec.sockets if socket.name == name), None)
 
 

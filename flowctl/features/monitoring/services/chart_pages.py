@@ -7,6 +7,7 @@ from functools import cache
 
 from flowctl.errors import NotFound
 from flowctl.features.monitoring.services import metrics, result_values
+from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.pages import Pin
@@ -34,7 +35,7 @@ def address_of(control: Control, kind: str, name: str) -> str:
         return control.store.flows.network(name).name
     if kind in _FINDERS:
         found = _FINDERS[kind](control, name)
-        return f"{found.network}/{found.name}"
+        return found.address
     return name
 
 
@@ -90,7 +91,7 @@ def pin_of(control: Control, kind: str, address: str) -> tuple[str, Pin] | None:
 
     A host has no network. A queue stands for its plug or socket.
     """
-    network, _, name = address.rpartition("/")
+    network, name = split_name(address)
     if kind == "queue":
         row = next((row for row in queues.rows_of(control) if row.name == address), None)
         if row is None:

@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
+from flowctl.model.addresses import processor_of, short_name_of, socket_name
 from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
@@ -103,7 +104,9 @@ def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metr
         place, track = _place(processor), processor.spec.track
         wholes.append(_Counted(place, track, totals.get(place, Counter())))
         for socket in processor.spec.sockets:
-            own = totals.get((processor.network, f"{processor.name}.{socket.name}"), Counter())
+            own = totals.get(
+                (processor.network, socket_name(processor.name, socket.name)), Counter()
+            )
             tasks.append(_Counted((*place, socket.name), track, own))
     yield from _calls("flowctl", _PROCESSOR, wholes)
     yield from _calls("flowctl_task", _TASK, tasks)
@@ -190,7 +193,7 @@ def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Itera
     dead: Counter[tuple[str, ...]] = Counter()
     for row in rows:
         if row.name in depths and row.role in ("socket", "plug", "dead"):
-            task = (row.network, row.reader, (row.target or row.owner).partition(".")[2])
+            task = (row.network, row.reader, short_name_of(row.target or row.owner))
             (dead if row.role == "dead" else waiting)[task] += depths[row.name].ready
     yield _gauge(
         "task_messages", "Messages that wait in the queues of a task", _TASK, waiting.items()
@@ -201,7 +204,7 @@ def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Itera
 def _waits(control: Control) -> Iterator[Metric]:
     flows, now = control.store.flows, control.clock.now()
     found = [
-        ((wait.network, wait.socket.partition(".")[0], wait.socket, wait.reason), wait)
+        ((wait.network, processor_of(wait.socket), wait.socket, wait.reason), wait)
         for wait in waits.of_sockets(control, flows.sockets(), flows.plugs(), groups=0)
     ]
     labels = (*_PROCESSOR, "socket", "reason")

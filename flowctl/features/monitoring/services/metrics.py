@@ -14,6 +14,7 @@ from math import ceil
 from typing import NamedTuple
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import DEAD, address_of, network_in, split_address, split_queue
 from flowctl.model.cluster.charts import (
     BY_VERSION,
     CHARTS,
@@ -24,7 +25,6 @@ from flowctl.model.cluster.charts import (
     percentiles,
 )
 from flowctl.model.cluster.reports import Sample
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.summaries import QueueRow
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
@@ -196,9 +196,9 @@ def _read(
         return [sample for sample in every if sample.value == number]
     found, metrics = [], ["ready", "traffic"]
     if kind == "processor":
-        network, working = name.partition("/")[0], _working_processors(control, name)
+        network, working = network_in(name), _working_processors(control, name)
         own = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
-        found = read(kind, [f"{network}/{processor}" for processor in working], own, since)
+        found = read(kind, [address_of(network, processor) for processor in working], own, since)
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
     else:
         names, metrics = _queues_of(control, kind, name), [*metrics, "in", "out"]
@@ -210,14 +210,14 @@ def _queues_of(control: Control, kind: str, name: str) -> list[str]:
     queue = queues.find(control, name)
     if kind != "socket":
         return [queue]
-    network, _, socket = queue.partition(".")
+    network, socket = split_queue(queue)
     rows: Iterable[QueueRow] = queues.rows_of(control, network)
     return [row.name for row in rows if (row.target or row.owner) == socket]
 
 
 def _working_processors(control: Control, address: str) -> list[str]:
     """Return the name of a processor, or those of its copies if it stands for a network."""
-    network, _, name = address.partition("/")
+    network, name = split_address(address)
     try:
         _, *copies = processors.with_copies(control, control.store.flows.processor(name, network))
     except NotFound:  # its metrics remain

@@ -9,6 +9,7 @@ from functools import cached_property
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.rules.live import PlugLive
 from flowctl.features.monitoring.services import flow_graphs, queue_rates
+from flowctl.model.addresses import address_of, processor_of
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
 from flowctl.model.networks.naming import target_place
@@ -97,7 +98,7 @@ def _place(control: Control, kind: str, address: str) -> _TreePosition:
     if kind == "plug":
         plug = plugs.find(control, address)
         network, target = target_place(plug.network, plug.spec)
-        return _TreePosition(network, target.partition(".")[0], target)
+        return _TreePosition(network, processor_of(target), target)
     if kind == "queue":
         address = _owner(control, queues.find(control, address))
     elif kind != "socket":
@@ -114,7 +115,7 @@ def _owner(control: Control, queue: str) -> str:
     if row is None:
         raise NotFound("queue", queue, remedy="its socket or plug was removed")
     plug = next((p for p in control.store.flows.plugs(row.network) if p.queue == queue), None)
-    return f"{row.network}/{plug.spec.target if plug else row.owner}"
+    return address_of(row.network, plug.spec.target if plug else row.owner)
 
 
 def _network_tree(control: Control, network: str) -> _NetworkTree:

@@ -94,4 +94,4 @@ def task_loads(values: Iterable[TaskLoad], now: datetime) -> Table:
 
 
 def _address(load: ProcessorLoad) -> str:
-    return f"{load.processor.network}/{load.processor.name}"
+    return load.processor.address

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from flowctl.model.addresses import address_of
 from flowctl.model.summaries import TreeItem
 from flowctl.model.synonyms import with_current
 from flowctl.render.basics.filters import EVERYTHING, Filter
@@ -111,7 +112,7 @@ def _document(node: TreeItem, level: int) -> Document:
 
 def _address(node: TreeItem) -> str:
     scoped = node.network and node.kind in ("processor", "socket", "plug", "task")
-    return f"{node.network}/{node.name}" if scoped else node.name
+    return address_of(node.network, node.name) if scoped else node.name
 
 
 # For the screen

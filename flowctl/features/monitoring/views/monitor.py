@@ -13,6 +13,7 @@ from flowctl.features.monitoring.services import chart_pages
 from flowctl.features.monitoring.services.metrics import SampleCache
 from flowctl.features.monitoring.text import stats
 from flowctl.features.monitoring.views.chart_grid import ChartGrid
+from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.networks.pages import Pin
 from flowctl.render.basics.lines import Line, Span
@@ -79,9 +80,7 @@ class Monitor(ChartGrid):
     def reader(self) -> Read:
         """Read the pages, and the charts that are visible."""
         about = self.place.about
-        named = about and (
-            about.name if about.kind == "network" else about.address.rpartition("/")[0]
-        )
+        named = about and (about.name if about.kind == "network" else split_name(about.address)[0])
         # Before the first data, and on a new page, it is not known yet how many fit.
         visible = slice(self.first, self.first + max(self.visible_count, _LEAST_READ))
         network = named or self.main_screen.network

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from flowctl.broker.rabbit.management.permissions import permissions_of
+from flowctl.model import addresses
 from flowctl.model.cluster.access import Account, Right, Role
 from flowctl.model.ids import new_id
-from flowctl.model.networks import naming
 
 OWN, OTHER = "shop.price.total", "orders.price.total"
-TRASH = f"{OWN}{naming.TRASH}{new_id()[-8:]}"
+TRASH = f"{OWN}{addresses.TRASH}{new_id()[-8:]}"
 FOREIGN = ("celery", "amq.topic", "amq.gen-x.y", "amq.default.x")
 """Names that flowctl gives to nothing."""
 NAMES = (

@@ -1,0 +1,255 @@
+"""The three spellings of a socket, each with its own type, and the functions that convert them.
+
+| type         | example            | unique in       |
+|--------------|--------------------|-----------------|
+| `SocketName` | `price.total`      | its network     |
+| `Address`    | `shop/price.total` | the cluster     |
+| `QueueName`  | `shop.price.total` | the broker      |
+
+No other module builds or splits them. The part before the first dot is a processor in one and a
+network in another, so the type checker refuses one kind where another is expected. At run time
+all are `str`. Text from a user, a row or the broker gets its type where it is read:
+`QueueName(text)`, which checks nothing.
+
+Names of networks, processors and sockets contain neither dots nor slashes.
+"""
+
+from __future__ import annotations
+
+SocketName = str
+"""`processor.socket`. The call of a pattern, such as a pipeline, has only the processor."""
+Address = str
+"""`network/processor.socket`, or `network/name` of another object, such as a processor."""
+QueueName = str
+"""`network.processor.socket`, or `network.name` of a plug; also the queues derived from these."""
+
+SocketReference = str
+
+LEADER_QUEUE = QueueName("flowctl.leader")
+"""An empty queue whose only consumer is the leading scheduler."""
+DEAD = ".dead"
+"""Suffix of a dead-letter queue."""
+TRASH = ".trash."
+"""The separator between the name of a queue and the number of its trash."""
+
+
+# Names of sockets
+
+
+def socket_name(processor: str, short_name: str) -> SocketName:
+    """Return the name of a socket in its network.
+
+    >>> socket_name("price", "total")
+    'price.total'
+    """
+    return SocketName(f"{processor}.{short_name}")
+
+
+def processor_of(socket: SocketReference) -> str:
+    """Return the processor of a socket; of an address, the address of the processor.
+
+    >>> processor_of("price.total"), processor_of("billing/price.total"), processor_of("price")
+    ('price', 'billing/price', 'price')
+    """
+    return socket.partition(".")[0]
+
+
+def short_name_of(socket: SocketReference) -> str:
+    """Return the name of a socket in its processor.
+
+    >>> short_name_of("price.total"), short_name_of("price")
+    ('total', '')
+    """
+    return socket.partition(".")[2]
+
+
+def split_socket(socket: SocketReference) -> tuple[str, str]:
+    """Return the processor and the short name of a socket."""
+    processor, _, short_name = socket.partition(".")
+    return processor, short_name
+
+
+def with_processor(socket: SocketReference, processor: str) -> SocketName:
+    """Return the name that a socket has in another processor.
+
+    >>> with_processor("price.total", "cost"), with_processor("price", "cost")
+    ('cost.total', 'cost')
+    """
+    _, dot, short_name = socket.partition(".")
+    return SocketName(f"{processor}{dot}{short_name}")
+
+
+def socket_prefix(processor: str) -> str:
+    """Return the start of all sockets of a processor, spelled as the processor is.
+
+    >>> socket_prefix("price"), socket_prefix("shop/price")
+    ('price.', 'shop/price.')
+    """
+    return f"{processor}."
+
+
+# Addresses
+
+
+def address_of(network: str, name: str) -> Address:
+    """Return the address of a socket, a processor or another object of a network.
+
+    >>> address_of("shop", "price.total")
+    'shop/price.total'
+    """
+    return Address(f"{network}/{name}")
+
+
+def has_network(name: str) -> bool:
+    """Return whether a name is an address."""
+    return "/" in name
+
+
+def network_in(address: Address) -> str:
+    """Return the network in an address."""
+    return address.partition("/")[0]
+
+
+def split_address(address: Address) -> tuple[str, str]:
+    """Return the network and the name in an address.
+
+    >>> split_address("shop/price.total")
+    ('shop', 'price.total')
+    """
+    network, _, name = address.partition("/")
+    return network, name
+
+
+def split_name(text: str) -> tuple[str, str]:
+    """Return the network and the name in `[NETWORK/]NAME`; the network may be empty.
+
+    >>> split_name("shop/price"), split_name("price")
+    (('shop', 'price'), ('', 'price'))
+    """
+    network, _, name = text.rpartition("/")
+    return network, name
+
+
+def place_of(network: str, socket: SocketReference) -> tuple[str, SocketName]:
+    """Return the network and the name of a socket to which `network` refers.
+
+    >>> place_of("shop", "billing/price.total"), place_of("shop", "price.total")
+    (('billing', 'price.total'), ('shop', 'price.total'))
+    """
+    other, name = split_name(socket)
+    return other or network, SocketName(name)
+
+
+def address_prefix(network: str) -> str:
+    """Return the start of all addresses in a network."""
+    return f"{network}/"
+
+
+# Names of queues
+
+
+def queue_of(network: str, socket: SocketName) -> QueueName:
+    """Return the queue of direct calls of a socket.
+
+    >>> queue_of("shop", "parse.rows")
+    'shop.parse.rows'
+    """
+    return QueueName(f"{network}.{socket}")
+
+
+def socket_queue(network: str, processor: str, short_name: str) -> QueueName:
+    """Return the queue of direct calls of a socket, given the parts of its name.
+
+    >>> socket_queue("shop", "parse", "rows")
+    'shop.parse.rows'
+    """
+    return QueueName(f"{network}.{processor}.{short_name}")
+
+
+def named_queue(network: str, name: str) -> QueueName:
+    """Return the queue with any name in a network, such as that of a plug."""
+    return QueueName(f"{network}.{name}")
+
+
+def queue_at(address: Address) -> QueueName:
+    """Return the queue of direct calls of the socket with this address.
+
+    >>> queue_at("shop/parse.rows")
+    'shop.parse.rows'
+    """
+    return QueueName(address.replace("/", "."))
+
+
+def address_of_queue(queue: QueueName) -> Address:
+    """Return the address of the socket or plug that a queue is named after.
+
+    >>> address_of_queue("shop.parse.rows")
+    'shop/parse.rows'
+    """
+    return Address(queue.replace(".", "/", 1))
+
+
+def network_of(queue: QueueName) -> str:
+    """Return the network of a queue.
+
+    >>> network_of("shop.parse.rows")
+    'shop'
+    """
+    return queue.partition(".")[0]
+
+
+def socket_of(queue: QueueName) -> SocketName:
+    """Return the socket whose direct calls a queue holds; of other queues, the name in the network.
+
+    >>> socket_of("shop.parse.rows")
+    'parse.rows'
+    """
+    return SocketName(queue.partition(".")[2])
+
+
+def split_queue(queue: QueueName) -> tuple[str, SocketName]:
+    """Return the network and the socket of a queue, as `network_of` and `socket_of` do."""
+    network, _, socket = queue.partition(".")
+    return network, SocketName(socket)
+
+
+def queue_prefix(network: str) -> QueueName:
+    """Return the start of all queues of a network; the history of names uses it for all of them."""
+    return QueueName(f"{network}.")
+
+
+def dead_queue(queue: QueueName) -> QueueName:
+    """Return the dead-letter queue of the socket with this queue."""
+    return QueueName(queue + DEAD)
+
+
+def priority_queue(queue: QueueName, priority: str) -> QueueName:
+    """Return the part of a queue for messages with another priority than its default."""
+    return QueueName(f"{queue}:{priority}")
+
+
+def whole_queue(part: str) -> QueueName:
+    """Return the queue of the socket or plug for one of its parts, or for itself.
+
+    >>> whole_queue(priority_queue("shop.parse.rows", "high")), whole_queue("shop.parse.rows")
+    ('shop.parse.rows', 'shop.parse.rows')
+    """
+    return QueueName(part.partition(":")[0])
+
+
+def parked_queue(network: str) -> QueueName:
+    """Return the queue for messages whose plug was removed while they waited.
+
+    >>> parked_queue("shop")
+    'shop.unroutable'
+    """
+    return QueueName(f"{network}.unroutable")
+
+
+def is_trash(queue: QueueName) -> bool:
+    """Return whether a queue is a trash queue.
+
+    >>> is_trash("shop.parse.rows.trash.1f0c"), is_trash("shop.parse.trash")
+    (True, False)
+    """
+    return TRASH in queue
