@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
+from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from typing import Any, NoReturn
 
@@ -18,13 +19,16 @@ from .commit_hooks import is_after_commit
 from .origins import may_act_for_running_call
 from .outcome_frames import report_collected
 from .running_call import own_call
-from .values import Fault, Outcome, encode, has_files, write_json
+from .values import Fault, Outcome, encode, write_json
 from .wire import AT_ONCE, Wire
 
 log = logging.getLogger("flowctl")
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
+_SENDS_PER_COMMIT = 1000
+_ARGUMENTS = 3
+"""Their place among the fields of a send."""
 _READS = (
     "result",
     "status",
@@ -61,24 +65,33 @@ class _Refusal(RuntimeError):
 
 
 def send_at_once(call: dict[str, Any], parent_id: str, sends: list[tuple[Any, ...]]) -> None:
-    """Pass the fields of sends to the worker, which records them whatever becomes of this process.
-
-    One transaction of Django may have thousands of callbacks. So once the worker has accepted a send to a
-    socket, the next ones wait for no answer, and share the transactions of the worker.
+    """Pass the fields of sends to the worker, and return when it has stored them durably.
 
     Raises:
-        RuntimeError: the worker has refused them.
+        RuntimeError: the worker has refused them; it is a `_Refusal` if none has left.
     """
-    accepted = call.setdefault("accepted_sockets", set())
-    waits = any(
-        socket not in accepted or has_files(body.encode()) for socket, _, _, body, *_ in sends
-    )
-    pairs = [(parent_id, send) for send in sends]
-    try:
-        call["wire"].request(call["id"], AT_ONCE, pairs, waits=waits)
-    except RuntimeError as error:
-        raise _Refusal(error) from None
-    accepted.update(socket for socket, *_ in sends)
+    error_type: type[RuntimeError] = _Refusal
+    for part in _parts_to_commit(sends):
+        try:
+            call["wire"].request(call["id"], AT_ONCE, [parent_id, part])
+        except RuntimeError as error:
+            raise error_type(str(error)) from None
+        error_type = RuntimeError
+
+
+def _parts_to_commit(sends: list[tuple[Any, ...]]) -> Iterator[list[tuple[Any, ...]]]:
+    """Divide sends into parts that each fit into a frame and a short transaction."""
+    part: list[tuple[Any, ...]] = []
+    size = 0
+    for send in sends:
+        if len(part) == _SENDS_PER_COMMIT or size >= LARGEST:
+            yield part
+            part = []
+            size = 0
+        part.append(send)
+        size += len(send[_ARGUMENTS])
+    if part:
+        yield part
 
 
 def _refuse_outside_call(request: sending.Request) -> NoReturn:
@@ -148,17 +161,17 @@ class Sends(sending.Dispatcher):
         if (call := self.own_call()) is None:
             return self._send_between_calls(request)
         if is_after_commit.get():
-            try:
-                return self._send_committed(call, request)
-            except _Refusal as refusal:
-                log.warning(
-                    "%s() is sent only if this attempt succeeds, although Django has committed: %s",
-                    request.task.name,
-                    refusal,
-                )
-        return self._collect(_parent_in(call, request) if "batch" in call else call, request)
+            return self._send_committed(call, [request])[0]
+        return self._collect(call, request)
 
-    def _collect(self, call: dict[str, Any], request: sending.Request) -> SentCall:
+    def send_many(self, requests: Sequence[sending.Request]) -> list[Any]:
+        """Do the same as `send` for each; those that leave at once share transactions."""
+        if is_after_commit.get() and (call := self.own_call()) is not None:
+            return self._send_committed(call, sending.with_positions(requests))
+        return super().send_many(requests)
+
+    def _collect(self, running: dict[str, Any], request: sending.Request) -> SentCall:
+        call = _parent_in(running, request) if "batch" in running else running
         fields, size = self._fields(call, request)
         with self._lock:
             index = len(call.get("sends", ()))
@@ -176,15 +189,26 @@ class Sends(sending.Dispatcher):
             report_collected(call, is_final=False)
         return self._handle(call["id"], index, fields)
 
-    def _send_committed(self, call: dict[str, Any], request: sending.Request) -> SentCall:
+    def _send_committed(
+        self, call: dict[str, Any], requests: Sequence[sending.Request]
+    ) -> list[SentCall]:
         """Send for a callback of `on_commit`; in a batch, a send that names no parent starts a run."""
+        first = requests[0]
         parent_id = call["id"]
         if "batch" in call:
-            parent_id = "" if request.parent is None else _parent_in(call, request)["id"]
-        with nullcontext() if call["wire"].has_reader else self.requesting:
-            if self.own_call() is not call:
-                _refuse_outside_call(request)
-            return self._send_at_once(call, parent_id, request)
+            parent_id = "" if first.parent is None else _parent_in(call, first)["id"]
+        try:
+            with nullcontext() if call["wire"].has_reader else self.requesting:
+                if self.own_call() is not call:
+                    _refuse_outside_call(first)
+                return self._send_at_once(call, parent_id, requests)
+        except _Refusal as refusal:
+            log.warning(
+                "%s() is sent only if this attempt succeeds, although Django has committed: %s",
+                first.task.name,
+                refusal,
+            )
+        return [self._collect(call, request) for request in requests]
 
     def _send_between_calls(self, request: sending.Request) -> SentCall:
         """Start a run for a background task of the event loop."""
@@ -195,22 +219,27 @@ class Sends(sending.Dispatcher):
             _refuse_outside_call(request)
         no_call = {"id": random_digits(), "wire": self.idle_wire, "values": self._values}
         try:
-            return self._send_at_once(no_call, "", request)
+            return self._send_at_once(no_call, "", [request])[0]
         except _Refusal as refusal:
             log.error("%s() was not sent: %s", request.task.name, refusal)
             raise RuntimeError(f"{request.task.name}() was not sent: {refusal}") from None
 
     def _send_at_once(
-        self, call: dict[str, Any], parent_id: str, request: sending.Request
-    ) -> SentCall:
-        """Send without waiting for an outcome; raises _Refusal."""
+        self, call: dict[str, Any], parent_id: str, requests: Sequence[sending.Request]
+    ) -> list[SentCall]:
+        """Send without waiting for an outcome; raises as `send_at_once` does."""
         from flowctl.portable.tasks.derived_ids import random_digits
 
-        fields, _size = self._fields(call, request)
-        # Not its position: the send at that position of the next attempt is another one.
-        nonce = random_digits()
-        send_at_once(call, parent_id, [(*fields, "", False, request.tags, False, nonce)])
-        return self._handle(parent_id, nonce, fields)
+        sends = []
+        handles = []
+        for request in requests:
+            fields, _size = self._fields(call, request)
+            # Not its position: the send at that position of the next attempt is another one.
+            nonce = random_digits()
+            sends.append((*fields, "", False, request.tags, False, nonce))
+            handles.append(self._handle(parent_id, nonce, fields))
+        send_at_once(call, parent_id, sends)
+        return handles
 
     def _fields(
         self, call: dict[str, Any], request: sending.Request

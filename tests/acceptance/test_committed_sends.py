@@ -29,6 +29,7 @@ from flowctl import App, Context, Retry
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "settings")
 app = App("blog", env_file=".env")
 app.processor("many", concurrency=4, calls_per_executor=4)
+app.processor("alone", concurrency=1)
 kept = []
 
 @app.task
@@ -88,6 +89,15 @@ def batch(contexts: list[Context], names: list[str]) -> None:
         transaction.on_commit(partial(index.options(parent=contexts[1]).send, "committed"))
         raise ConnectionError
 
+@app.task(processor="alone")
+def kill_worker(path: str) -> None:
+    if not os.path.exists(path):
+        open(path, "w").close()
+        with transaction.atomic():
+            for _ in range(20):
+                transaction.on_commit(partial(index.send, "committed"))
+        os.kill(os.getppid(), signal.SIGKILL)
+
 @app.task
 async def leave(path: str) -> None:
     async def send_later():
@@ -134,7 +144,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(project: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("home"), slots=12).start()
+    made = Cluster(tmp_path_factory.mktemp("home"), slots=14).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.chdir(project)
@@ -188,6 +198,11 @@ def test_committed_sends_of_a_cancelled_call_have_left(cluster: Cluster) -> None
     assert ended(cluster, call_id)[1] == sorted(COMMITTED)
     shown = cluster.flowctl("show", "call", call_id)
     assert "attempt 1: 3 sends dropped, because the call was cancelled" in shown
+
+
+def test_committed_sends_survive_a_killed_worker(cluster: Cluster, tmp_path: Path) -> None:
+    call_id = send(cluster, "blog/alone.kill_worker", str(tmp_path / "killed"))
+    assert ended(cluster, call_id)[1] == ["committed"] * 20
 
 
 def test_a_batch_that_is_halved_records_what_it_dropped(cluster: Cluster) -> None:

@@ -160,7 +160,7 @@ class Outbox:
         self._flushed.update(message.task_id for message, _ in items)
 
     def _commit_at_once(self, items: list[_Item]) -> None:
-        """Pass on the sends of `on_commit`, which may be thousands; see `send_at_once`."""
+        """Commit the sends of `on_commit`; unlike `_commit`, a comparison of versions refuses this."""
         sends = [self._send(*item) for item in items]
         send_at_once(self.call, self.call["id"], sends)
         self._flushed.update(message.task_id for message, _ in items)

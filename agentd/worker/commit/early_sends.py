@@ -2,37 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from itertools import groupby
-from typing import Any
-
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.django_entries import input_entries
-from agentd.worker.call.sent_calls import Send, Sends, further_calls, sent_calls
+from agentd.worker.call.sent_calls import Sends, further_calls, sent_calls
 from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.recording import record_tags
-from flowctl import decoding
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.services.control import Control
-
-
-def commit_each(
-    control: Control, assignment: Assignment, running: ActiveCall | None, head: Any
-) -> Iterator[list[Outgoing]]:
-    """Record pairs of the ID of a call and its send, and yield the messages of each transaction.
-
-    A send whose call does not run starts a run.
-    """
-    calls = (running.members or [running]) if running else ()
-    by_id = {str(call.message.id): call for call in calls}
-    pairs = decoding.convert(head, list[tuple[str, Send]])
-    # The tasks of Celery and Django may repeat, unlike sends with keys.
-    for (call_id, _), group in groupby(pairs, lambda pair: (pair[0], bool(pair[1].task_id))):
-        sends = tuple(send for _, send in group)
-        yield commit_sends(control, assignment, by_id.get(call_id), sends)
 
 
 def commit_sends(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import takewhile
 from typing import Any, NamedTuple
 
@@ -14,7 +13,7 @@ from agentd.runtime.wire import AT_ONCE
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.sent_calls import NoTarget, Send, Sends, target_of
 from agentd.worker.commit.celery_requests import remote_control
-from agentd.worker.commit.early_sends import commit_each, commit_sends
+from agentd.worker.commit.early_sends import commit_sends
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
@@ -52,8 +51,8 @@ class CallRequest(NamedTuple):
         if self.kind != AT_ONCE:
             return []
         with suppress(msgspec.ValidationError):  # its handler reports that
-            pairs = decoding.convert(self.head, list[tuple[str, Send]])
-            return [id_ for _, send in pairs for id_ in ids_in(send.arguments.encode())]
+            _, sends = decoding.convert(self.head, tuple[str, Sends])
+            return [id_ for send in sends for id_ in ids_in(send.arguments.encode())]
         return []
 
 
@@ -83,7 +82,7 @@ class Serving(NamedTuple):
 def serve(serving: Serving, requests: list[CallRequest]) -> None:
     """Answer requests in their order, and remove them from the list, so that an outage repeats only the rest."""
     while requests:
-        together = list(takewhile(partial(_may_share, requests[0]), requests)) or requests[:1]
+        together = list(takewhile(_may_share, requests)) or requests[:1]
         response = _respond(serving, together)
         if "error" in response and len(together) > 1:  # one must not fail the others
             together = requests[:1]
@@ -93,11 +92,9 @@ def serve(serving: Serving, requests: list[CallRequest]) -> None:
         del requests[: len(together)]
 
 
-def _may_share(first: CallRequest, other: CallRequest) -> bool:
-    """Return whether two requests can share a transaction."""
-    if first.kind != other.kind or first.running is None or other.running is None:
-        return False
-    return first.kind == "write" or (first.kind == AT_ONCE and first.running is other.running)
+def _may_share(request: CallRequest) -> bool:
+    """Return whether a request can share a transaction with others."""
+    return request.kind == "write" and request.running is not None
 
 
 def _respond(serving: Serving, requests: list[CallRequest]) -> dict[str, object]:
@@ -196,8 +193,12 @@ def _send(serving: Serving, request: CallRequest) -> None:
 
 
 def _send_at_once(serving: Serving, request: CallRequest) -> None:
-    for outgoing in commit_each(serving.control, serving.assignment, request.running, request.head):
-        serving.publish(outgoing)
+    """Record the sends of the call that the request names; if that does not run, each starts a run."""
+    parent_id, sends = decoding.convert(request.head, tuple[str, Sends])
+    running = request.running
+    calls = (running.members or [running]) if running else ()
+    parent = next((call for call in calls if call.message.id == parent_id), None)
+    serving.publish(commit_sends(serving.control, serving.assignment, parent, sends))
 
 
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {

@@ -44,6 +44,14 @@ class Request(NamedTuple):
     """Whether it has only one argument, which waits for the others in the join of the task."""
 
 
+def with_positions(requests: Sequence[Request]) -> list[Request]:
+    """Return the requests of `send_many`, each but the first with its position in its key."""
+    return [
+        request._replace(key=f"{request.key}#{index}") if request.key and index else request
+        for index, request in enumerate(requests)
+    ]
+
+
 class Dispatcher(ABC):
     """Delivers requests. Results are Python values, as `task.signature.result.load` returns them."""
 
@@ -53,12 +61,7 @@ class Dispatcher(ABC):
 
     def send_many(self, requests: Sequence[Request]) -> list[Any]:
         """Send calls of one task with the same options; each has its position in the key."""
-        return [
-            self.send(request._replace(key=f"{request.key}#{index}"))
-            if request.key and index
-            else self.send(request)
-            for index, request in enumerate(requests)
-        ]
+        return [self.send(request) for request in with_positions(requests)]
 
     def send_composition(self, composition: Any, key: str) -> Any:
         """Send a `Composition`, and return an object like `Handle`."""

@@ -1,8 +1,10 @@
-"""Background tasks of a real executor: their sends between calls, and their failures."""
+"""Background tasks of a real executor, and the sends that do not wait for the outcome of a call."""
 
 from __future__ import annotations
 
 import json
+import sys
+import sysconfig
 from typing import Any
 
 import pytest
@@ -45,6 +47,22 @@ async def handle() -> None:
 async def join() -> None:
     await kept[0]
 """
+COMMITS = f"""
+import sys
+sys.path.append({sysconfig.get_path("purelib")!r})
+import django
+from django.conf import settings
+from django.db import transaction
+settings.configure(DATABASES=dict(default=dict(ENGINE="django.db.backends.sqlite3", NAME=":memory:")))
+django.setup()
+
+@app.task
+def commit(count: int) -> None:
+    with transaction.atomic():
+        for _ in range(3):
+            transaction.on_commit(other.send)
+        transaction.on_commit(lambda: other.options(key="k").send_many(["text"] * count))
+"""
 
 
 def log_until(bench: Bench, text: str) -> str:
@@ -69,7 +87,7 @@ def requested(bench: Bench) -> dict[str, Any]:
 
 def test_asend_between_calls_leaves_at_once(bench: Bench) -> None:
     request = requested(bench)
-    ((parent, send),) = request["head"]
+    parent, (send,) = request["head"]
     assert (parent, json.loads(send[3])) == ("", {"text": "late"})
     # The next call overtakes the answer, and is read with it.
     bench.send(Kind.CALL, b"null", id="c2", task="join", content_type="application/json")
@@ -77,6 +95,20 @@ def test_asend_between_calls_leaves_at_once(bench: Bench) -> None:
     while (frame := bench.next()).kind is Kind.OUTPUT:
         pass
     assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None)
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("benches", [sys.executable], indirect=True, ids=["with Django"])
+def test_each_send_of_on_commit_waits_until_the_worker_has_stored_it(load: Any) -> None:
+    bench = load(HEAD + CODE + COMMITS, "commit", "other", place=PLACE)
+    bench.send(Kind.CALL, b"1002", id="c1", task="commit", content_type="application/json")
+    parts = []
+    while (frame := bench.next()).kind is Kind.REQUEST:
+        parts.append(frame.head["head"][1])
+        bench.send(Kind.CREDIT, number=frame.head["number"], answer=None)
+    assert (frame.kind, frame.head.get("sends")) == (Kind.DONE, None), frame.body
+    assert [len(part) for part in parts] == [1, 1, 1, 1000, 2]
+    assert [send[1] for send in parts[-1]] == ["k#1000", "k#1001"]
 
 
 def test_a_send_that_the_worker_refuses_is_logged(bench: Bench) -> None:
