@@ -199,14 +199,16 @@ class Outputs:
 
     def _wait(self, outputs: Iterable[_Waiting]) -> None:
         """Append messages to the backlogs of their queues; call it under the lock."""
-        for output in outputs:
+        for batch, message in outputs:
+            # Without a call whose lease protects it, the scheduler may publish it as well.
+            output = batch, message if batch.socket else message.as_repeat()
             part = _part(output)
             backlog = self._lines.get(part)
             if backlog is None:
                 backlog = self._lines[part] = _QueueBacklog(part, self._clock.now())
                 _later(backlog.pause, partial(self._publish_next, backlog))
             backlog.waiting.append(output)
-            backlog.sockets[output[0].socket] += 1
+            backlog.sockets[batch.socket] += 1
 
     def _publish_next(self, backlog: _QueueBacklog) -> None:
         """Publish the first messages of a backlog."""

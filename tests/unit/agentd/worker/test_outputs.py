@@ -168,6 +168,18 @@ def test_a_call_waits_only_for_its_own_outputs(done: SimpleQueue[OutputBatch]) -
     assert sender.waits() == []
 
 
+@pytest.mark.quick
+def test_a_waiting_send_that_no_call_holds_becomes_a_repeat(done: SimpleQueue[OutputBatch]) -> None:
+    """After a minute the scheduler publishes it, too, and the call must not run twice."""
+    broker = Broker(q=0)
+    early, of_outcome = batch("early"), batch("of outcome")
+    of_outcome.items = [call_of("tasks.load")]
+    outputs(broker, done).publish([early, of_outcome])
+    broker.make_room("q", 2)
+    messages = [broker.taken.get(timeout=TIMEOUT).message for _ in range(2)]
+    assert [(own.id, own.again) for own in messages] == [("early", True), ("of outcome", False)]
+
+
 def test_the_end_of_a_stream_waits_only_for_its_own_values(done: SimpleQueue[OutputBatch]) -> None:
     broker = Broker(q=0, other=9)
     sender = outputs(broker, done)
