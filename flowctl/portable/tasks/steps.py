@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Union
 
 from flowctl.portable.formats.references import KEY, ids_in
@@ -99,21 +100,27 @@ def in_parallel(parts: Iterable[Part], *, omits: bool = False) -> Branches:
 
 
 def check_size(steps: int) -> None:
-    """Raise ValueError for more steps than a composition can have."""
+    """Raise InvalidInput for more steps than a composition can have."""
     if steps > MOST_STEPS:
-        raise ValueError(
+        raise _invalid_input(
             f"the composition has more than {MOST_STEPS:,} steps; "
             "map batches of values to a task that maps their items"
         )
 
 
 def check_depth(levels: int) -> None:
-    """Raise ValueError for more levels than a composition can have."""
+    """Raise InvalidInput for more levels than a composition can have."""
     if levels > DEEPEST:
-        raise ValueError(
+        raise _invalid_input(
             f"the composition is nested more than {DEEPEST} levels deep; "
             "give all branches to one parallel(), or let a task return the inner part"
         )
+
+
+def _invalid_input(message: str) -> Exception:
+    """Return the error with which a send refuses such a canvas, too; executors have a replacement."""
+    error: Exception = import_module("flowctl.errors").InvalidInput(message)
+    return error
 
 
 def steps_of(part: Part) -> Iterator[Step]:

@@ -37,7 +37,7 @@ def test_the_limits_are_those_of_a_canvas():
 def test_an_endless_source_is_read_only_up_to_the_limit(build, monkeypatch):
     monkeypatch.setattr(steps, "MOST_STEPS", 100)
     numbers = itertools.count()
-    with pytest.raises(ValueError, match="more than 100 steps"):
+    with pytest.raises(InvalidInput, match="more than 100 steps"):
         build(numbers)
     assert next(numbers) <= 101
 
@@ -67,7 +67,7 @@ def test_send_many_limits_an_iterator_but_not_a_list(monkeypatch):
     ],
 )
 def test_a_deep_nesting_is_refused(innermost, wrap):
-    with pytest.raises(ValueError, match="nested more than 200 levels"):
+    with pytest.raises(InvalidInput, match="nested more than 200 levels"):
         reduce(lambda inner, _: wrap(inner), range(3000), innermost)
 
 
