@@ -27,6 +27,12 @@ _MAX_SIZE = 1 << 20
 _OF_DECOUPLE = "settings.ini"
 _SAMPLE = re.compile("example|sample|template|dist$")
 """Such files have words like `password` as values."""
+_PUBLIC_DEFAULTS = re.compile(
+    "admin|change[-_]?(me|this)|default|dev(elopment)?|django|dummy|example|guest|local|mariadb"
+    "|mongo|mysql|pass(word)?|postgres(ql)?|rabbit(mq)?|redis|root|secret|test(ing)?|token|user",
+    re.IGNORECASE,
+)
+_OF_ACCOUNT = re.compile(r"(?:^|_)(?:user|username|db|database|name)$", re.IGNORECASE)
 _SKIPPED_FOLDERS = frozenset({".git", "__pycache__", "node_modules", "site-packages", "lib64"})
 _SETTINGS_SUFFIXES = frozenset({"", ".cfg", ".conf", ".ini", ".properties", ".toml", ".txt"})
 
@@ -40,13 +46,17 @@ def secrets_in_files(folder: str, source: Source) -> list[str]:
     above = [parent / name for parent in top.parents for name in (".env", _OF_DECOUPLE)]
     watched = [top / path for path in source.watch if _may_have_variables(Path(path))]
     files = dict.fromkeys([*_files_below(top), *above, *watched])
-    # One by one: a name may have several values.
-    return [
-        secret
-        for file in files
-        for name, value in _variables(file)
-        for secret in secret_parts({name: value})
-    ]
+    return [secret for file in files for secret in _secrets(_variables(file))]
+
+
+def _secrets(variables: list[tuple[str, str]]) -> Iterator[str]:
+    """Yield the secrets of a file, but not defaults and names of accounts: ordinary output has these words."""
+    names = {value for name, value in variables if _OF_ACCOUNT.search(name)}
+    for name, value in variables:  # one by one: a name may have several values
+        for secret in secret_parts({name: value}):
+            is_name = secret.isalpha() and (secret in names or f"//{secret}:{secret}@" in value)
+            if not (is_name or _PUBLIC_DEFAULTS.fullmatch(secret)):
+                yield secret
 
 
 def _may_have_variables(file: Path) -> bool:

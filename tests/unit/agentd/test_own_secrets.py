@@ -31,6 +31,21 @@ def test_the_files_that_libraries_load_are_found(tmp_path, file):
     assert set(secrets_in_files(str(tmp_path / "app"), source)) == {"t0 ken", "pa55"}
 
 
+@pytest.mark.quick
+def test_defaults_and_names_of_accounts_stay_readable(tmp_path):
+    lines = [
+        "POSTGRES_PASSWORD=postgres",
+        "SECRET_KEY=ChangeMe",
+        "MYSQL_USER=shop",
+        "MYSQL_PASSWORD=shop",
+        "BROKER=amqp://orders:orders@mq",
+        "API_TOKEN=postgres-7",
+        "SMTP_PASSWORD=walnut",
+    ]
+    write(tmp_path, {".env": "\n".join(lines)})
+    assert secrets_in_files(str(tmp_path), Source(kind=SourceKind.PATH)) == ["postgres-7", "walnut"]
+
+
 def test_samples_and_pipes_are_not_read(tmp_path):
     write(tmp_path, {".env.example": "PASSWORD=password"})
     os.mkfifo(tmp_path / ".env")
