@@ -9,6 +9,7 @@ from msgspec import structs
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, RunId
@@ -113,8 +114,16 @@ def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> 
             return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
     if not handovers.is_complete:
         return None
-    nothing = Answer(id=first, socket=socket.name, status=CallStatus.FINISHED, result=NULL)
-    return next(filter(None, map(_failure, calls)), nothing)
+    if failed := next(filter(None, map(_failure, calls)), None):
+        return failed
+    if value := handovers.ambiguous:
+        message = (
+            f"the value was joined at {value.socket} in run {value.run_id}, which has several "
+            f"results there; find the right one with `flowctl trace {value.run_id}`"
+        )
+        failure = Failure(type="AmbiguousResult", message=message)
+        return Answer(id=first, socket=socket.name, status=CallStatus.FAILED, failure=failure)
+    return Answer(id=first, socket=socket.name, status=CallStatus.FINISHED, result=NULL)
 
 
 def _failure(call: Call) -> Answer | None:

@@ -15,6 +15,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 
 _HANDED_OVER = (CallStatus.SUPERSEDED, CallStatus.JOINED)
+_OF_VALUES = (CallStatus.WAITING, CallStatus.JOINED)
 
 
 class _Run:
@@ -31,7 +32,8 @@ class _Run:
         for call in self.calls:
             for source in filter(None, (call.parent, call.replays)):
                 self.results[source].append(call)
-            if call.status is not CallStatus.JOINED:
+            is_value = call.status in _OF_VALUES and call.started_at is None
+            if not (is_value or call.replays):
                 self.receivers[call.socket].append(call)
         values = [call.id for call in self.calls if call.status is CallStatus.JOINED]
         self.joined_by = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
@@ -47,9 +49,15 @@ class Handovers:
         """Those calls and all that result from them, nearest first."""
         self.is_complete = True
         """Whether no further call can result from them."""
+        self.ambiguous: Call | None = None
+        """A value of which the records do not show which of several calls has received it."""
+        self._run_id = run_id
+        self._joined_in_run: deque[Call] = deque()
         handed_over = CallFilter(run_id=run_id, status=_HANDED_OVER, limit=1)
         if control.store.traffic.calls.page(handed_over)[0]:
             self._walk([call for call in self._run(run_id).calls if call.status in _HANDED_OVER])
+        while self._joined_in_run:
+            self._follow_join(self._joined_in_run.popleft())
 
     def _walk(self, first: Sequence[Call]) -> None:
         pending = deque(first)
@@ -67,12 +75,26 @@ class Handovers:
             successors = self._recorded(call.failure.call_id)
         elif call.id in run.joined_by:
             successors = self._recorded(run.joined_by[call.id])
-        elif call.status is CallStatus.JOINED:
-            successors = run.receivers[call.socket]
         else:
+            # The first run has no result, so its own joins lead to none.
+            if call.status is CallStatus.JOINED and call.run_id != self._run_id:
+                self._joined_in_run.append(call)
             return []
         self.is_complete &= bool(successors)
         return successors
+
+    def _follow_join(self, value: Call) -> None:
+        """Follow a value to the call of its run that has received it; no record names that call."""
+        run = self._run(value.run_id)
+        receivers = run.receivers[value.socket]
+        # After a fork, the last value is the call of the join, and has the same origin.
+        if not run.is_quiet or any(call.id in self.calls for call in receivers):
+            return
+        if len(receivers) > 1:
+            self.ambiguous = value
+        else:
+            self.is_complete &= bool(receivers)
+            self._walk(receivers)
 
     def _recorded(self, call_id: str) -> list[Call]:
         with suppress(NotFound):

@@ -207,6 +207,40 @@ def test_a_superseded_call_gets_the_outcome_that_follows_from_its_successor(
     assert (answer.id, answer.failure is not None) == ("last", has_failed)
 
 
+@pytest.mark.parametrize(
+    ("receivers", "expected"),
+    [
+        ({"of other": "other", "of new": "new"}, "of new"),
+        ({"of other": "other"}, "of other"),
+        ({"first": "other", "second": "other"}, "AmbiguousResult"),
+    ],
+)
+def test_a_joined_value_never_gets_the_result_of_another_join(
+    control: Control, receivers: dict[str, str], expected: str
+) -> None:
+    """`receivers` are the calls of the join, with the call that has sent the last value of each."""
+    entry = sockets.find(control, "shop/pay.charge")
+    assert isinstance(entry, EntrySocket)
+    parents = {"many": "", "other": "many", "new": "many", "value": "new", **receivers}
+    joined = {"status": CallStatus.JOINED, "result": None}
+    superseded = {"status": CallStatus.SUPERSEDED, "failure": superseded_by("new"), "result": None}
+    commits = [finished_commit("old", socket="pay-till.charge", run_id=RunId("old"), **superseded)]
+    for call_id, parent in parents.items():
+        socket = "pay-book.write" if call_id in ("value", *receivers) else "pay-till.charge"
+        fields: dict[str, Any] = joined if call_id == "value" else {}
+        commits.append(
+            finished_commit(call_id, socket=socket, run_id=RunId("many"), parent=parent, **fields)
+        )
+    for done in commits:
+        started_at = None if done.call.id == "value" else done.call.started_at
+        outputs = list(parents.values()).count(done.call.id)
+        done.call = structs.replace(done.call, outputs=outputs, started_at=started_at)
+    control.store.traffic.recorder.commit(commits)
+    answer = embedded.outcome(control, entry, [CallId("old")])
+    assert answer
+    assert (answer.failure.type if answer.failure else answer.id) == expected
+
+
 def test_graphs_show_one_card(control: Control) -> None:
     shape = flow_graphs.graph(networks.topology(control, "shop"), GraphSelection())
     assert {(vertex.name, vertex.rows) for vertex in shape.vertices} == {
