@@ -110,7 +110,19 @@ def plan(
         digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
         if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
             found.changed[name] = value, fingerprint
+    found.warnings += _unused_by_builds(spec, read)
     return found
+
+
+def _unused_by_builds(spec: NetworkSpec, read: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    """Yield warnings for the settings of pip, uv and Poetry among the variables that were read."""
+    for processor in spec.processors:
+        names = {name for file in processor.env_file for name in read.get(file.secret, ())}
+        has_packages = processor.requirements or processor.source.dependencies
+        if names and has_packages and not processor.interpreter:
+            from flowctl.recipe.dependencies import unused_settings  # loads `packaging`
+
+            yield from unused_settings.of_variables(processor.name, sorted(names))
 
 
 def _absence(file: EnvFile, network: str, *, is_stored: bool) -> str:

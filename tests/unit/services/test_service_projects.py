@@ -269,6 +269,12 @@ def test_an_invalid_line_of_an_env_file_is_reported_without_its_value() -> None:
         env_files.parse('A=1\n\nKEY="hunter22\n', ".env", {})
 
 
+def test_a_setting_of_uv_in_an_env_file_is_not_ignored_silently(me: Control, project: Path) -> None:
+    write(project, {".env": "UV_EXCLUDE_NEWER=2024-01-01\nUV_INDEX_ACME_USERNAME=ann\nDEBUG=1\n"})
+    warnings = plan(me, project, {"requirements": ["six==1.16.0"]}, env_file=".env").warnings
+    assert any(text.startswith("builds of p do not get UV_EXCLUDE_NEWER;") for text in warnings)
+
+
 def test_an_env_file_refers_to_earlier_files_and_reports_unset_names(
     me: Control, project: Path
 ) -> None:
