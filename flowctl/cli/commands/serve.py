@@ -103,8 +103,4 @@ def serve(
     log.follow_file(session.settings.paths.logs)
     limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
     options = ServerOptions(host, port, certificate, key, limits, origins)
-    run(
-        session.settings,
-        options,
-        lambda address: print_message(session.flags, f"serving {address}"),
-    )
+    run(session.settings, options, lambda url: print_message(session.flags, f"serving {url}"))
