@@ -27,6 +27,7 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
 from flowctl.render.calls import traces
@@ -54,7 +55,7 @@ QUEUED = "queued"
 UNKNOWN = "unknown"
 """The status of an ID that is neither queued nor on record."""
 _SHORTEST_ID = 12
-"""Digits of the beginning of an ID; a web route may pass the text of its users."""
+"""Digits from which the beginning of an ID cannot be guessed; a web route may pass any text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,11 +86,6 @@ def recorded_call(call_id: str) -> results.RecordedCall:
     """Return a call by its ID, which is not looked up: its record exists only once a worker has received it."""
     if not call_id:
         raise InvalidInput("the call ID is empty")
-    if len(call_id) < _SHORTEST_ID and set(call_id) <= set("0123456789abcdef"):
-        raise InvalidInput(
-            f'the call ID "{call_id}" is too short, so it could be guessed',
-            remedy=f"pass the whole ID, or at least its first {_SHORTEST_ID} digits",
-        )
     return results.RecordedCall(CallId(call_id))
 
 
@@ -247,8 +243,17 @@ class Handle(handles.Handle[T_co]):
     def _value(self) -> T_co:
         answer = self._pending.answer
         assert answer is not None
+        self._warn_of_prefix(answer.id)
         calls.refuse_failed(answer)
         return self._load(answer.result or NULL, self._converter)  # type: ignore[no-any-return]
+
+    def _warn_of_prefix(self, whole_id: str) -> None:
+        is_prefix = whole_id != self.id and whole_id.startswith(self.id)
+        if is_prefix and len(self.id) < _SHORTEST_ID:
+            warn_sender(
+                f"a handle has found its call by fewer than {_SHORTEST_ID} digits of the ID, "
+                "which anyone can guess; pass the whole ID"
+            )
 
     def _load(self, stored: Value, converter: Converter | None) -> Any:
         value = value_of(stored, self._session.control_if_open, keeps_marks=bool(converter))
@@ -262,7 +267,9 @@ class Handle(handles.Handle[T_co]):
     def call(self) -> Call:
         """The current record of the call."""
         ended, _ = calls.progress(self._session.control, self._pending.ids)
-        return ended or calls.find(self._session.control, self.id)
+        call = ended or calls.find(self._session.control, self.id)
+        self._warn_of_prefix(call.id)
+        return call
 
     @property
     def status(self) -> str:

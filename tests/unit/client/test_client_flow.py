@@ -29,7 +29,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from tests.inbox import TIMEOUT
-from tests.stores import call
+from tests.stores import call, finished_commit
 
 RECIPE = """\
 version: 1
@@ -306,6 +306,19 @@ def test_a_function_is_found_by_module_and_name_and_never_by_one_of_them(shop: F
         shop.function("shop.left", "total")
 
 
+def test_a_short_beginning_of_an_id_causes_a_warning(home: Path) -> None:
+    whole_id = "45c4" + "0" * 28
+    with Flow() as flow:
+        commits = [finished_commit(whole_id), finished_commit("42")]
+        flow._session.control.store.traffic.recorder.commit(commits)
+        assert flow.handle("42").done
+        assert flow.handle(whole_id[:12]).done
+        with pytest.warns(UserWarning, match="anyone can guess"):
+            assert flow.handle("45c4").call.id == whole_id
+        with pytest.warns(UserWarning, match="anyone can guess"):
+            assert flow.handle("45c4").result(0) == flow.handle(whole_id).result(0)
+
+
 def test_client_works_only_while_open(home: Path) -> None:
     closed = Flow("shop")
     with pytest.raises(Refused, match="this flow is not open"):
@@ -315,11 +328,9 @@ def test_client_works_only_while_open(home: Path) -> None:
     closed.close()
     closed.close()
     with pytest.raises(Refused):
-        closed.handle("call-1").result(0)
+        closed.handle("c1").result(0)
     with closed as again:
-        assert again.handle("call-1").status == "unknown"
-        with pytest.raises(InvalidInput, match="too short"):
-            again.handle("c1")
+        assert again.handle("c1").status == "unknown"
     with pytest.raises(Misconfigured, match='Flow: state "mysql://x"'):
         Flow(state="mysql://x")
 
