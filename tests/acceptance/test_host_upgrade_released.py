@@ -145,7 +145,7 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             assert outcomes(done, "said")["h1"] == "1 worker replaced", done.stderr
             assert done.returncode == 0
             releases = outcomes(done, "release")
-            assert not store.upgrades.has_older_processes()
+            assert {agent.version for agent in store.fleet.agents()} == {__version__}
             assert set(store.worker_reports.releases().values()) == {__version__}
             until(lambda: "r7" in str(store.fleet.agent("h2")), "the extension runs")
             load.flows()

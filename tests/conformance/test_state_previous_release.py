@@ -16,10 +16,10 @@ from flowctl import __version__
 from flowctl.errors import SchemaMismatch
 from flowctl.model.calls.commits import Claim
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.reports import Confirmation, SchedulerBeat
+from flowctl.model.cluster.journal import Entry
+from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.cluster.requests import FOR_AGENTS, CodeQuery, Request, RequestKind
 from flowctl.model.ids import CallId
-from flowctl.model.states import AgentStatus
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
@@ -306,30 +306,27 @@ def test_a_caller_of_either_release_reads_the_schema_of_the_other(
 
 
 @pytest.mark.slow("releases")
-def test_its_processes_are_known_by_their_release(store: Store, old: PreviousStore) -> None:
-    has_older_processes = store.upgrades.has_older_processes
-    assert not has_older_processes()
-    stores.beat(store, "h1", version=PREVIOUS.version)
-    store.fleet.mark_agents(["h1"], AgentStatus.STOPPED, term=None)
-    assert has_older_processes(), "a stopped agent may return"
-    stores.beat(store, "h1", version=__version__)
-    assert not has_older_processes()
-
-    scheduler = SchedulerBeat(holder="s", name="s", hostname="h1", pid=7, release=PREVIOUS.version)
-    store.schedulers.beat(scheduler, HOUR)
-    assert has_older_processes()
-    store.schedulers.beat(scheduler, 0)
-    assert not has_older_processes()
-
+def test_its_workers_are_known_by_their_release(store: Store, old: PreviousStore) -> None:
     process = f"Confirmation({PROCESS}, pid=7, position=3, release='{PREVIOUS.version}')"
     old(f"store.worker_reports.confirm({process}, {HOUR})")
-    assert has_older_processes()
+    assert set(store.worker_reports.releases().values()) == {PREVIOUS.version}
     present = Confirmation(
         worker=WORKER, pid=8, network="shop", deployment="parse@h1", position=3, release=__version__
     )
     store.worker_reports.confirm(present, HOUR)
-    assert not has_older_processes()
+    assert set(store.worker_reports.releases().values()) == {__version__}
     assert old("store.upgrades.has_older_processes()") is False
+
+
+def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> None:
+    with closing(open_store(f"sqlite:///{tmp_path / 'state.db'}")) as store:
+        database = store.scheduling.database
+        database.driver.create()
+        database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
+        store.check_for_sender()
+        now = database.clock.now()
+        store.journal.add(Entry(at=now, who="ann", interface="python", command="", action="cancel"))
+        assert [entry.action for entry in store.journal.entries()] == ["cancel"]
 
 
 def test_senders_accept_a_later_schema_unless_it_excludes_them(store: Store) -> None:

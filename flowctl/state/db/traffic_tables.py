@@ -358,7 +358,8 @@ class JournalRow(Table):
     undone_by = BigIntegerField()
     version = BigIntegerField()
     comment = TextColumn()
-    is_of_deleted = BooleanField(default=False)
+    # With a default, peewee would name it in the inserts of senders, which fail before the migration.
+    is_of_deleted = BooleanField()
 
     class Meta:
         primary_key = False

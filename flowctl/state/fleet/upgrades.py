@@ -1,33 +1,17 @@
-"""The agents and workers of the previous release, and requests to replace workers."""
+"""Requests to replace the workers of an earlier release."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from flowctl.model.cluster.fleet import Worker
-from flowctl.model.cluster.releases import PREVIOUS
-from flowctl.state.db.database import Repository, reading, writing
-from flowctl.state.db.rows import bump_revision, lock_desired_state, record, select, update
-from flowctl.state.db.tables import AgentRow, WorkerRow
-from flowctl.state.db.traffic_tables import SchedulerRow, WorkerReportRow
+from flowctl.state.db.database import Repository, writing
+from flowctl.state.db.rows import bump_revision, lock_desired_state, record, update
+from flowctl.state.db.tables import WorkerRow
 
 
 class Upgrades(Repository):
     """What is left to do in an upgrade."""
-
-    @reading
-    def has_older_processes(self) -> bool:
-        """Return whether a worker or scheduler of the previous release runs, or such an agent may return."""
-        database = self.database.unlimited
-        if database.is_older:
-            return True
-        now = database.clock.now()
-        if select(database, [AgentRow.version], AgentRow.version == PREVIOUS, limit=1):
-            return True
-        return any(
-            select(database, [row.release], row.release == PREVIOUS, row.expires_at > now, limit=1)
-            for row in (WorkerReportRow, SchedulerRow)
-        )
 
     @writing
     def supersede(self, workers: Sequence[Worker]) -> None:
