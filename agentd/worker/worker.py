@@ -340,6 +340,9 @@ class Worker:
             self._consumer.ack(found.duplicates)
         if found.reused_keys:
             self._committer.report_reused_keys(found.reused_keys)
+        if (cancellations := self._admission.cancellations).ids:
+            messages = (delivery.message for delivery in batch if isinstance(delivery, Delivery))
+            self._committer.report_cancelled_keys(filter(cancellations.covers, messages))
         if found.unreadable:
             self._in_flight |= {key_of(call.message): call for call, _ in found.unreadable}
             self._commit_unrun((), found.unreadable)

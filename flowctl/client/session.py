@@ -131,8 +131,13 @@ class ClientSession(ProcessBound):
         if self._revisions.get(network) == revision:
             return
         present = sockets.list_sockets(self.control, network)
-        earlier = self._last.answers.copy() if network else {}
-        answers = {name: socket for name, socket in earlier.items() if socket.network != network}
+        queues = {socket.queue for socket in present}
+        # A sender may know a socket by another name, such as one without its network.
+        answers = {
+            name: socket
+            for name, socket in self._last.answers.copy().items()
+            if socket.queue in queues or network not in ("", socket.network)
+        }
         for socket in present:
             answers[f"{socket.network}/{socket.name}"] = socket
         self._last.answers = answers

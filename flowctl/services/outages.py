@@ -91,12 +91,12 @@ def needing_database(control: Control, subject: str) -> Iterator[None]:
 
 
 @contextmanager
-def committing(control: Control, ids: Sequence[str]) -> Iterator[None]:
+def committing(ids: Sequence[str]) -> Iterator[None]:
     """Surround the commit that accepts these calls; it may take effect although its connection is lost."""
     try:
         yield
     except StateUnavailable as error:
-        if control.store.lost_at is not None:
+        if _is_outage(error):
             error.unconfirmed = tuple(ids)
         raise
 

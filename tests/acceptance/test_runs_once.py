@@ -16,9 +16,9 @@ from functools import partial
 
 import pytest
 
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, queued
+from flowctl.services.calls import calls, publishing, queued
 from flowctl.services.networks import sockets
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
@@ -133,6 +133,29 @@ def test_a_key_with_other_arguments_is_reported(cluster: Cluster) -> None:
         until(lambda: count_events() == 2, "the worker reports both messages")
         wait_until_drained(net, "a.gated")
         assert (count_events(), runs(net)) == (2, Counter({"x": 1}))
+
+
+def test_a_cancelled_key_that_its_sender_cannot_check_is_reported(cluster: Cluster) -> None:
+    with stage(cluster, "freed") as net, cluster.control() as control:
+        net.apply({"a": net.code_processor(CODE, "step")})
+        socket = sockets.find(control, "freed/a.step")
+
+        def send_as_in_outage(call_id: str) -> None:
+            options = SendOptions(key="k")
+            made = calls.messages(control, socket, [Payload(body=b"1")], options, ids=[call_id])
+            publishing.publish(control, socket, made)
+
+        def reported() -> list[str]:
+            events = control.store.dump()["event"]
+            return [event["object"] for event in events if "is dropped; send" in event["note"]]
+
+        (done,) = net.send("a.step", [1], "--key", "done")
+        net.values([done])
+        (freed,) = net.send("a.step", [1], "--key", "freed", "--delay", "1h")
+        cluster.flowctl("cancel", freed)
+        send_as_in_outage(done)
+        send_as_in_outage(freed)
+        assert until(reported, "the worker reports the message") == [freed]
 
 
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hmac
 import os
 import time
 import timeit
@@ -18,9 +19,13 @@ import pytest
 from flowctl import Flow, pipeline
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
+from flowctl.client.django_tasks import DjangoTasks
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed, StateUnavailable
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
+from flowctl.portable.celery.names import socket_of
+from flowctl.portable.django.messages import Enqueued
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.store import open_store
@@ -28,7 +33,7 @@ from tests.api import Api
 from tests.cluster import Cluster, until
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.stores import migrate
+from tests.stores import apply, migrate
 
 RECIPE = """
 network: {name}
@@ -43,6 +48,7 @@ processors:
       unused: mail
       short: {{task: mail, queue: {{max_length: 1}}}}
       hook: {{task: mail, webhook: true}}
+      signed: {{task: mail, webhook: {{signature: github}}}}
 """
 BRIDGED = 2.0
 AT_ONCE = 0.9
@@ -118,7 +124,7 @@ def shop(
         closing(open_broker(rabbit_url)) as broker,
     ):
         urls = {"state": through(postgres_url, database), "broker": through(rabbit_url, rabbit)}
-        queues = [f"{name}.tasks.{socket}" for socket in ("first", "other", "hook")]
+        queues = [f"{name}.tasks.{socket}" for socket in ("first", "other", "hook", "signed")]
         broker.declare([QueueSpec(name=queue) for queue in queues])
         with Flow(name, **urls) as flow:
             flow.apply(recipe)
@@ -161,6 +167,51 @@ def test_plain_sends_need_no_database(shop: Shop, fault: str) -> None:
 
     shop.database.restore()
     until(lambda: works(lambda: tasks.other.send(1, delay="1h")), "delays work again")
+
+
+def test_a_write_that_begins_to_hang_ends_in_time(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("flowctl.state.db.database._SEND_WRITE_TIMEOUT", 0.5)
+    timers = shop.flow._session.control.store.timers
+    add = timers.add
+
+    def hang_and_add(outgoing: list[object]) -> None:
+        shop.database.swallow()
+        add(outgoing)
+
+    monkeypatch.setattr(timers, "add", hang_and_add)
+    began = time.monotonic()
+    assert error_of(lambda: shop.flow.tasks.other.send(1, delay="1h")).outcomes == ("unconfirmed",)
+    assert time.monotonic() - began < 15
+
+
+def test_a_short_name_stays_known_after_a_change(shop: Shop) -> None:
+    settings = shop.cluster.settings
+    with Flow(state=settings.state, broker=settings.broker) as flow:
+        flow["tasks.other"].send(1)
+        shop.flow.replace_webhook_path("tasks.hook")
+        flow["tasks.first"].send(1)
+        shop.database.cut(refuse=True)
+        assert flow["tasks.other"].send(2).id in shop.queued("other")
+
+
+def test_django_enqueues_without_the_database(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    control, task = shop.flow._session.control, "blog.tasks.mail"
+    source = Source(kind=SourceKind.PATH, path="/blog", django="blog.settings")
+    socket = SocketSpec(name=socket_of("default", task).partition(".")[2], task=task)
+    processor = ProcessorSpec(name="default", source=source, sockets=(socket,))
+    apply(control.store, NetworkSpec(name=shop.name, processors=(processor,)))
+    monkeypatch.setattr("flowctl.client.applications.FRESH", 0.0)
+    monkeypatch.setattr("flowctl.client.applications.sender_settings", lambda: control.settings)
+    enqueued = Enqueued("default", task, {"args": [1], "kwargs": {}}, None, "", shop.name)
+    queue = f"{shop.name}.default.{socket.name}"
+    with closing(DjangoTasks()) as tasks:
+        ids = {tasks.enqueue(enqueued)}
+        shop.database.cut(refuse=True)
+        assert least_seconds(lambda: ids.add(tasks.enqueue(enqueued))) < AT_ONCE
+    assert {message.id for message in shop.broker.peek(queue, limit=10)} == ids
+    shop.broker.delete_all([queue])
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
@@ -254,6 +305,10 @@ def test_the_api_accepts_sends_without_the_database(shop: Shop) -> None:
     shop.cluster.settings.paths.make()
     valid = flowctl("token", "add", "web", "--role", "operator").strip()
     hook = flowctl("show", "socket", "tasks.hook").partition("POST ")[2].split()[0]
+    flowctl("secret", "new-key")
+    flowctl("secret", "set", f"{shop.name}/github-webhook", stdin="signing")
+    signed = shop.flow.webhook_path("tasks.signed")
+    signature = {"X-Hub-Signature-256": "sha256=" + hmac.digest(b"signing", b"1", "sha256").hex()}
     path = f"/v1/networks/{shop.name}/sockets/tasks."
     plain = {"json": 1, "headers": {"Prefer": "respond-async"}}
     api = Api(shop.cluster)
@@ -262,6 +317,9 @@ def test_the_api_accepts_sends_without_the_database(shop: Shop) -> None:
         answer = api("POST", path + "other", valid, **plain)
         assert {answer.headers["flowctl-call"]} == shop.queued("other")
         assert {api("POST", hook, json=1).headers["flowctl-call"]} == shop.queued("hook")
+        assert api("POST", signed, data=b"2", headers=signature).status_code == 401
+        answer = api("POST", signed, data=b"1", headers=signature)
+        assert {answer.headers["flowctl-call"]} == shop.queued("signed")
         awaited = api("POST", path + "other", valid, json=1)
         assert (awaited.status_code, awaited.json()["may_be_accepted"]) == (503, False)
     finally:

@@ -27,7 +27,12 @@ from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
-from agentd.worker.commit.repeated_keys import check_held_keys, check_keys, report_other_arguments
+from agentd.worker.commit.repeated_keys import (
+    check_held_keys,
+    check_keys,
+    report_cancelled_keys,
+    report_other_arguments,
+)
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
@@ -98,6 +103,7 @@ class Committer:
             self._claim,
             self._add_events,
             self._report_reused_keys,
+            self._report_cancelled_keys,
             self._end_late,
         )
         self._queue = WorkQueue(control.clock, handlers)
@@ -167,6 +173,10 @@ class Committer:
     def report_reused_keys(self, calls: Sequence[ActiveCall]) -> None:
         """Report that these calls have got a message with their key and other arguments."""
         self._queue.add(self._report_reused_keys, calls)
+
+    def report_cancelled_keys(self, dropped: Iterable[Message]) -> None:
+        """Report those of these messages that were sent with a key after their calls were cancelled."""
+        self._queue.add(self._report_cancelled_keys, dropped)
 
     def lease(self, items: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
@@ -381,6 +391,10 @@ class Committer:
 
     def _report_reused_keys(self, calls: list[ActiveCall]) -> None:
         report_other_arguments(self._control, calls)
+
+    def _report_cancelled_keys(self, dropped: list[Message]) -> None:
+        network = self._callbacks.assignment().processor.network
+        report_cancelled_keys(self._control, network, dropped)
 
     def _postpone(self, batch: OutputBatch, copies: Sequence[Outgoing]) -> None:
         """Replace deliveries by timers."""

@@ -1,5 +1,6 @@
-"""Reports messages that are dropped because of their key, although they have other arguments than its call.
+"""Reports messages that are dropped because of their key, although their work is not done.
 
+They have other arguments than the call with the key, or that call was cancelled before they were sent.
 The input that runs replaces what a sender has recorded for its key: another sender may have been faster.
 """
 
@@ -8,11 +9,15 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of, reuse_event
+from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 
 log = logging.getLogger(__name__)
+_CANCELLED = "a send with the key of the cancelled call %s is dropped; send it again"
 
 
 def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[ActiveCall]) -> None:
@@ -24,6 +29,9 @@ def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[Ac
         first = keys.note_inputs(dropped[0].route.socket.network, inputs)
         changed = {id_ for id_ in first if first[id_].differs(inputs[id_])}
         report_other_arguments(control, [call for call in dropped if call.message.id in changed])
+    if dropped:
+        messages = (call.message for call in dropped)
+        report_cancelled_keys(control, dropped[0].route.socket.network, messages)
 
 
 def check_held_keys(control: Control, calls: Iterable[ActiveCall]) -> None:
@@ -45,6 +53,23 @@ def report_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> Non
         control.store.events.add(events)
     for call, event in zip(calls, events, strict=True):
         log.warning("%s: %s", call.route.socket.name, event.note)
+
+
+def report_cancelled_keys(control: Control, network: str, dropped: Iterable[Message]) -> None:
+    """Report the messages whose senders could not see the cancellation, as in an outage of the database."""
+    # Other calls of a cancelled run end as the user has requested.
+    keyed = [message for message in dropped if message.keyed and not message.parent]
+    if not (first_attempts := [message for message in keyed if message.attempt == 1]):
+        return
+    now = control.clock.now()
+    events = [
+        replace(reuse_event(message.id, network, now, message.run_id), note=_CANCELLED % message.id)
+        for message in control.store.traffic.keys.sent_after_cancellation(network, first_attempts)
+    ]
+    if events:
+        control.store.events.add(events)
+    for event in events:
+        log.warning("%s", event.note)
 
 
 def _fingerprints(calls: Iterable[ActiveCall]) -> Fingerprints:

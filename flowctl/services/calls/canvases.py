@@ -192,7 +192,7 @@ def start(control: Control, begun: Begun) -> Committed:
     if begun.tags:  # the commit waits for the disk
         control.store.tags.add_ahead(begun.tags, control.clock.now())
     try:
-        with committing(control, begun.ids()):
+        with committing(begun.ids()):
             committed = control.store.traffic.recorder.commit(begun.items)
     except StateUnavailable as error:
         error.note_send(begun.ids())

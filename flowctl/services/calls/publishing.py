@@ -180,7 +180,7 @@ def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
         raise PublishFailed(reasons)
     ids = [delayed.message.id for delayed in outgoing]
     try:
-        with needing_database(control, "a delay"), committing(control, ids):
+        with needing_database(control, "a delay"), committing(ids):
             control.store.timers.add(outgoing)
     except StateDenied:
         _refuse_without_right(control, queues.network_of(outgoing[0].queue))

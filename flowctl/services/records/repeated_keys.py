@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from flowctl.clock import within
-from flowctl.errors import FlowError, StateUnavailable
+from flowctl.errors import FlowError
 from flowctl.model.calls.keyed_inputs import Fingerprints, other_arguments
 from flowctl.model.cluster.access import Role
 from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
@@ -26,7 +26,8 @@ _BY_POSITION = (
 def check(control: Control, network: str, sent: Fingerprints, *, delay: float = 0.0) -> None:
     """Record the inputs of a send that was accepted, and warn of those that differ from the first ones."""
     first: Fingerprints = {}
-    with suppress(StateUnavailable), within(keys.TIMEOUT):
+    # An error would make the sender believe that nothing was sent.
+    with suppress(FlowError), within(keys.TIMEOUT):
         account = control.store.accounts.cached
         if account is None or account.role is not Role.CALLER:
             first = control.store.traffic.keys.note_inputs(network, sent, delay)

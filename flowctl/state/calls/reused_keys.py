@@ -17,8 +17,9 @@ from peewee import SQL, fn
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.keyed_inputs import Fingerprints
+from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, alone, derived_id, in_network, is_id
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 from flowctl.state.db.bulk_sql import Row, chunks, insert_rows, look_up, upsert
@@ -38,6 +39,8 @@ _KEPT = timedelta(days=90)
 _PRESENT = "SELECT first_id, call_id FROM reused_key WHERE first_id = {0} AND network = {1}"
 _RECORD = 'SELECT id, run_id, status, started_at, duration, attempt FROM "call" WHERE id = {0}'
 _DROPPED = "SELECT id, seq FROM dropped WHERE id = {0}"
+_END = 'SELECT id, status, finished_at FROM "call" WHERE id = {0}'
+_CANCELLED_AT = "SELECT id, at FROM dropped WHERE id = {0}"
 _REPLACE = (
     "ON CONFLICT (first_id, network) DO UPDATE SET call_id = excluded.call_id, at = excluded.at"
 )
@@ -73,10 +76,7 @@ class ReusedKeys(Repository):
                 del runs[id_]
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)
-        keys = {id_: [run_id, alone(id_)] for id_, run_id in runs.items()}
-        keys = {
-            id_: [*own, *(in_network(network, key) for key in own)] for id_, own in keys.items()
-        }
+        keys = {id_: _cancellation_keys(network, id_, run_id) for id_, run_id in runs.items()}
         looks = sorted({(key,) for own in keys.values() for key in own})
         positions = {row[0]: row[1] for row in look_up(self.database, _DROPPED, looks)}
         found = {}
@@ -84,6 +84,26 @@ class ReusedKeys(Repository):
             if cancellations := [positions[key] for key in own if key in positions]:
                 found[id_] = 0 if id_ in ended else min(cancellations)
         return found
+
+    @reading
+    def sent_after_cancellation(self, network: str, messages: Sequence[Message]) -> list[Message]:
+        """Return the messages that were sent when their calls had been cancelled, or given up."""
+        keys = {sent.id: _cancellation_keys(network, sent.id, sent.run_id) for sent in messages}
+        looks = sorted({(key,) for own in keys.values() for key in own})
+        cancelled_at = dict[str, int](look_up(self.database, _CANCELLED_AT, looks))
+        ends = {
+            id_: [cancelled_at[key] for key in keys[id_] if key in cancelled_at] for id_ in keys
+        }
+        for id_, status, finished_at in look_up(self.database, _END, [(id_,) for id_ in keys]):
+            if status == CallStatus.CANCELLED and finished_at:
+                ends[id_].append(finished_at)
+            elif status in TERMINAL:  # it has run, and only the rest of its run was cancelled
+                ends[id_] = []
+        return [
+            sent
+            for sent in messages
+            if sent.sent_at and any(end < micros(sent.sent_at) for end in ends[sent.id])
+        ]
 
     def release(self, network: str, calls: Sequence[Call]) -> None:
         """Let the next send with the key of one of these calls run, although the call stays on record."""
@@ -178,6 +198,12 @@ def _entries(database: Database, network: str, inputs: Fingerprints, delay: floa
     """Return rows that expire as if they were written at the due time; sorted, for the order of locks."""
     due = micros(database.clock.now() + timedelta(seconds=delay))
     return [(network, _INPUT + id_, "", "", inputs[id_].text, 0, due) for id_ in sorted(inputs)]
+
+
+def _cancellation_keys(network: str, call_id: CallId, run_id: str) -> list[str]:
+    """Return the IDs in `dropped` of which each cancels a call."""
+    keys = [run_id, alone(call_id)]
+    return [*keys, *(in_network(network, key) for key in keys)]
 
 
 def _may_have_key(call: Call) -> bool:

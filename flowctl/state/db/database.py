@@ -44,6 +44,8 @@ R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
 """Seconds after which the next unit of work reads the server's clock again."""
 _PROBE_TIMEOUT = 3.0
+_SEND_WRITE_TIMEOUT = 20.0
+"""Seconds for one write of a send, which may be large; web servers end a request after 30."""
 SCHEMA_VERSION = (
     "SELECT MAX(version) FROM schema_version"
     " WHERE EXISTS (SELECT 1 FROM schema_version WHERE name = '0001_ground.sql')"
@@ -161,7 +163,7 @@ class Database(ProcessBound):
                 outage.wait()
             outage.check()
         began = self._timer.monotonic()
-        limit = DATABASE_TIMEOUT if mode is Mode.READ else None
+        limit = DATABASE_TIMEOUT if mode is Mode.READ else _SEND_WRITE_TIMEOUT
         try:
             # The units inside of this one are not to be refused.
             with during_outage(OutageWait.FULL), within(limit):

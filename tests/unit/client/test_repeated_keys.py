@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from importlib import import_module
+from itertools import product
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from flowctl import Flow, LocalFlow, pipeline
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import Message, Payload, SendOptions
+from flowctl.model.cluster.access import Role
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import calls
 from flowctl.services.records import send_warnings
+from tests.accounts import OWNER, Team
+from tests.servers.postgres import PostgresServer
 from tests.stores import finished_commit
 
 RECIPE = """
@@ -96,6 +105,48 @@ def test_a_key_is_free_again_without_its_record(shop: Flow) -> None:
     traffic.recorder.commit([finished_commit(charge.send(18).id)])
     assert traffic.calls.delete(CallFilter()) == 1
     charge.send(19)
+
+
+def test_the_input_of_a_key_expires_with_the_records(shop: Flow) -> None:
+    charge, control = shop.tasks.charge.options(key="order-17"), shop._session.control
+    charge.send(18)
+    control.store.traffic.entries.expire(control.clock.now())
+    assert control.store.dump()["task_entry"] == []
+
+
+def test_only_a_send_after_the_cancellation_is_late(shop: Flow) -> None:
+    control, socket = shop._session.control, shop._session.socket("tasks.charge")
+    traffic = control.store.traffic
+
+    def message(key: str) -> Message:
+        return calls.messages(control, socket, [Payload(body=b"1")], SendOptions(key=key))[0]
+
+    queued, finished, failed = map(message, ("queued", "finished", "failed"))
+    failure = finished_commit(failed.id, status=CallStatus.FAILED)
+    traffic.recorder.commit([finished_commit(finished.id), failure])
+    traffic.cancels.cancel(queued.id)
+    traffic.cancels.cancel_run(finished.run_id)
+    traffic.retries.give_up([failed.id])
+    now = control.clock.now()
+    later = [structs.replace(first, sent_at=now) for first in (queued, failed, finished)]
+    assert traffic.keys.sent_after_cancellation("shop", [queued, *later]) == later[:2]
+
+
+def test_accounts_that_read_no_inputs_send_with_keys(
+    shared_postgres: PostgresServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path))
+    (tmp_path / "shop.yaml").write_text(RECIPE)
+    broker = f"embedded:///{tmp_path / 'queues.db'}"
+    with closing(Team(shared_postgres)) as team:
+        with Flow("shop", state=team.url(OWNER), broker=broker) as flow:
+            flow.apply(tmp_path / "shop.yaml")
+        team.add("key_hidden", Role.OPERATOR, hides_payloads=True)
+        team.add("key_caller", Role.CALLER, networks=("shop",), sockets=("shop/tasks.charge",))
+        for name, delay in product(("key_hidden", "key_caller"), (0, "1h")):
+            with Flow("shop", state=team.url(name), broker=broker) as flow:
+                charge = flow.tasks.charge.options(key=f"{name}-{delay}", delay=delay)
+                assert charge.send(18).id == charge.send(19).id
 
 
 def test_the_sends_of_tasks_are_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
