@@ -1,4 +1,4 @@
-"""A policy of RabbitMQ drops no accepted message, or `doctor` reports it."""
+"""A policy of RabbitMQ drops no accepted message, or `doctor` and `status` report it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import requests
 from flowctl.broker.rabbit.arguments import earlier_arguments
 from flowctl.config.settings import load
 from flowctl.errors import PublishFailed
+from flowctl.features.monitoring.services import status
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.calls import calls
 from flowctl.services.control import open_control
@@ -63,3 +64,11 @@ def test_a_length_refuses_messages_and_older_queues_are_reported(
                 "policy cap sets max-length to 3 for 1 queue, such as n.p.old: the oldest messages are dropped"
             )
             assert found[False].endswith("further messages are refused")
+
+            summary = status.read(control, management=api)
+            assert summary.needs_attention
+            assert [note for note in summary.notes if "policy" in note] == [
+                f"{found[True]}; {broker_policies.REMEDY}"
+            ]
+            refused = status.read(control, management=api.replace("://", "://nobody:wrong@"))
+            assert not any("policy" in note for note in refused.notes)

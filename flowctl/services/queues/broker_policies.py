@@ -31,7 +31,7 @@ def is_checkable(control: Control, management: str) -> bool:
     return bool(management) or urlsplit(nodes_of(control.settings.broker)[0]).port in _AMQP_PORTS
 
 
-def limits(control: Control, management: str = "") -> list[PolicyLimit]:
+def limits(control: Control, management: str = "", timeout: float = _TIMEOUT) -> list[PolicyLimit]:
     """Return the limits that policies set for queues of flowctl.
 
     Raises:
@@ -40,7 +40,7 @@ def limits(control: Control, management: str = "") -> list[PolicyLimit]:
     from flowctl.broker.rabbit.management.management import RabbitAccounts
     from flowctl.broker.rabbit.management.policies import effects
 
-    found = RabbitAccounts(control.settings.broker, management, _TIMEOUT).policies()
+    found = RabbitAccounts(control.settings.broker, management, timeout).policies()
     own = queues.model_queue_names(control) | {
         trash.queue for trash in control.store.journal.trash()
     }

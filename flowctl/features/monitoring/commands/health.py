@@ -32,12 +32,12 @@ _MOST_WAITS = 3
 
 
 @status_app.command(name="status", epilog="flowctl status")
-def show_status(ctx: typer.Context) -> None:
+def show_status(ctx: typer.Context, management: Management = "") -> None:
     """Show an overview of the cluster; exit with code 8 if it has problems other than failed calls."""
     session = session_of(ctx)
     with session.control() as control:
         refuse_unknown(control)
-        found = status.read(control)
+        found = status.read(control, management=management_address(management))
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             emit_styled(_page(session, found, control.clock.now()))
         else:

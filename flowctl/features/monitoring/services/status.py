@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import DecodeError, Struct
 
+from flowctl.errors import FlowError
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.waits import Wait
+from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
+from flowctl.services.queues import broker_policies
 from flowctl.services.waits import blocked_messages, waits
 from flowctl.text.formatting import harmless
+
+_MANAGEMENT_TIMEOUT = 1.0
+"""Seconds; a firewall may drop the requests."""
 
 
 class Status(Struct, frozen=True, kw_only=True):
@@ -42,10 +48,12 @@ class Status(Struct, frozen=True, kw_only=True):
     """Whether a note reports a failure, a critical alert or an incomplete join."""
 
 
-def read(control: Control, network: str = "") -> Status:
-    """Return the summary of a network, or of all."""
+def read(control: Control, network: str = "", management: str | None = None) -> Status:
+    """Return the summary of a network, or of all; `management` is as for `doctor.examine`."""
     seen = checks.observe(control, network)
     found, rows = checks.run(seen), seen.queues
+    if management is not None and rows is not None:
+        found += _dropping_policies(control, management)
     dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))
     failed = CallFilter(network=seen.network, status=(CallStatus.FAILED,))
     notes = [finding for finding in found if not finding.is_problem]
@@ -65,3 +73,18 @@ def read(control: Control, network: str = "") -> Status:
         has_stuck_joins=any(finding.check == "joins" and finding.is_failure for finding in found),
         needs_attention=any(finding.is_failure or finding.check == "joins" for finding in notes),
     )
+
+
+def _dropping_policies(control: Control, management: str) -> list[Finding]:
+    """Return the policies of RabbitMQ that drop messages; none if they cannot be read quickly."""
+    if not broker_policies.is_checkable(control, management):
+        return []
+    try:
+        limits = broker_policies.limits(control, management, _MANAGEMENT_TIMEOUT)
+    except (FlowError, DecodeError):
+        return []
+    return [
+        Finding("policies", Severity.WARNING, limit.sentence, broker_policies.REMEDY)
+        for limit in limits
+        if limit.loses_messages
+    ]
