@@ -42,7 +42,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import replaced_inputs, reported_failures, schedules
 from flowctl.services.control import Control
-from flowctl.services.networks import requeue_ofs
+from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
@@ -229,7 +229,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     """
     control.refuse_readonly()
     old = control.store.traffic.calls.get(name)
-    network, place = requeue_ofs.present_sockets(control, [old])[old.id]
+    network, place = renamed_queues.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
     reported_failures.refuse_left_steps(control, old)
     if _is_pattern(old):
@@ -280,7 +280,7 @@ def retry(
             remedy = f"retry that call if it has failed, or start a new run: flowctl replay {old}"
             raise Refused(f"call {old} was already retried as {min(new)}", remedy=remedy)
     calls, _ = reported_failures.by_cause(control, calls)
-    present = requeue_ofs.present_sockets(control, calls)
+    present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
@@ -397,7 +397,7 @@ def retriable(
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those that cannot because they or their runs were cancelled."""
-    places = requeue_ofs.present_sockets(control, calls)
+    places = renamed_queues.present_sockets(control, calls)
     keys = defaultdict[str, set[str]](set)
     for call in calls:
         # A call may fail just before its worker learns that it was cancelled.
@@ -486,7 +486,7 @@ def _not_in_recipe(call: Call) -> Refused:
 def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
     """Return calls by the present network and name of their socket, which may be removed."""
     grouped: dict[tuple[str, str], list[Call]] = {}
-    present = requeue_ofs.present_sockets(control, calls)
+    present = renamed_queues.present_sockets(control, calls)
     for call in calls:
         if not _is_pattern(call):
             grouped.setdefault(present[call.id], []).append(call)
