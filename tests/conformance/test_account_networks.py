@@ -21,6 +21,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
 from flowctl.services.records import call_pages
 from flowctl.state.accounts import account_rules
+from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.tables import table_name
 from flowctl.state.store import open_store
@@ -191,8 +192,8 @@ def test_payloads_can_be_hidden(team: Team, tmp_path: Path) -> None:
         found = queued.records(control, call)
         assert (found.call.socket, found.given, found.result) == ("parse.rows", None, None)
         assert call_pages.small_results(control, [call]) == {}
-    for table, rule in account_rules.RULES.items():
-        for column in rule.payloads:
+    for table, declared in catalogue.TABLES.items():
+        for column in declared.payloads.columns:
             with pytest.raises(psycopg2.errors.InsufficientPrivilege):
                 team.sql("blind", f"SELECT {column} FROM {table}")
 

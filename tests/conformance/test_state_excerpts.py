@@ -5,12 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from flowctl.features.reports.storage import excerpts
 from flowctl.features.reports.storage.excerpts import Excerpts, lines
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
+from flowctl.state.db import catalogue
+from flowctl.state.db.table_life import Excerpt
 from flowctl.state.store import Store, open_store
 from tests.stores import apply, beat, finished_commit, ids, shop
 
@@ -27,7 +29,8 @@ def test_an_excerpt_has_the_newest_calls_and_older_failures(
     )
     for number in range(1, 6):
         store.traffic.recorder.commit([finished_commit(f"c{number}")])
-    monkeypatch.setitem(excerpts._LIMITS, "call", 3)
+    few_calls = replace(catalogue.CALL, excerpt=Excerpt(most=3, newest_by="at"))
+    monkeypatch.setitem(catalogue.TABLES, "call", few_calls)
     found = Excerpts(store.dumps.database).newest()
     assert {"result", "outbox", "secret", "token", "account"}.isdisjoint(
         part.table for part in found

@@ -9,9 +9,6 @@ import pytest
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import Desired
-from flowctl.state.db.all_tables import ALL
-from flowctl.state.db.network_scope import CONDITIONS, RECORDS, SHARED
-from flowctl.state.db.tables import table_name
 from flowctl.state.store import Store
 from tests.approvals import SOCKET, request
 from tests.stores import NOON, apply, finished_commit, ids, names, shop
@@ -26,11 +23,6 @@ def both(store: Store) -> Store:
             [finished_commit(f"{network}-call", network=network, run_id="run")]
         )
     return store
-
-
-def test_every_table_is_limited_or_shared() -> None:
-    assert {table_name(table) for table in ALL} == {*CONDITIONS, *RECORDS, *SHARED}
-    assert SHARED.isdisjoint({*CONDITIONS, *RECORDS})
 
 
 @pytest.mark.quick

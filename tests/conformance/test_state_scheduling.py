@@ -136,7 +136,7 @@ def test_samples_are_kept_in_order_and_expire(store: Store) -> None:
         store.scheduling.samples("agent", "host", "cpu", NOON + timedelta(seconds=2)) == found[1:]
     )
     assert len(store.scheduling.samples("agent", "", "", NOON)) == 3
-    assert store.scheduling.expire(NOON + timedelta(seconds=2)) == 2
+    assert store.retention.expire("samples", NOON + timedelta(seconds=2)) == 2
     assert store.scheduling.samples("agent", "host", "", NOON) == [sample(2, 0.5)]
 
 
@@ -163,7 +163,7 @@ def test_many_samples_expire_in_batches(store: Store, monkeypatch: pytest.Monkey
     store.scheduling.sample(
         [Sample(at=at, kind="k", object="o", metric="m", value=1.0) for at in moments]
     )
-    assert store.scheduling.expire(NOON + timedelta(seconds=8)) == 16
+    assert store.retention.expire("samples", NOON + timedelta(seconds=8)) == 16
     assert len(store.scheduling.samples("k", "o", "m", NOON)) == 4
 
 

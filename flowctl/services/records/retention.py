@@ -137,6 +137,7 @@ def collect(
             count = _remove_calls(control, before, network, deadline, with_cancellations)
         else:
             count = _remove(control, age.kind, before, network)
+        count += control.store.retention.expire(age.kind, before, network)
         found.append(_collection_row(age, count))
     return found
 

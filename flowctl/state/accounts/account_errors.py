@@ -7,9 +7,9 @@ from typing import Any
 
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.access import RIGHTS, Right, Role
-from flowctl.state.accounts.account_conditions import Rule
-from flowctl.state.accounts.account_rules import RULES
+from flowctl.state.accounts.account_rules import RULES, payloads_of
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden
+from flowctl.state.db.table_life import Rights
 
 _TABLE = re.compile(r'permission denied for table (\w+)|policy for table "(\w+)"')
 _WRITTEN = re.compile(r'"(\w+)" = ')
@@ -33,7 +33,8 @@ def explain_denial(error: Any, place: str) -> StateDenied:
             f"{user} is limited to other networks",
             remedy="name one of your networks with --network (flowctl whoami)",
         )
-    is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in rule.payloads)
+    payloads = payloads_of(found[1]).columns
+    is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in payloads)
     is_payload |= found[1] in PARTLY_VISIBLE and PARTLY_VISIBLE[found[1]].function in query
     if is_payload and query.startswith("SELECT"):
         return PayloadsHidden(found[1], user)
@@ -56,7 +57,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     )
 
 
-def _missing_right(rule: Rule, query: str) -> str:
+def _missing_right(rule: Rights, query: str) -> str:
     """Return the lowest right of people that permits a statement; empty if none does."""
     verb = "UPDATE" if query.endswith("FOR UPDATE") else query.partition(" ")[0]
     if verb not in _VERBS:

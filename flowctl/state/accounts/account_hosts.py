@@ -4,25 +4,6 @@ The first heartbeat of a host with an account adds a row to `account_host`. Work
 agent, so the account that they use keeps its hosts when an agent gets another one.
 """
 
-HOSTS = "((SELECT flowctl_hosts())::text[])"
-"""The hosts of the present account; NULL if it may write for all. Evaluated once per statement."""
-
-
-def reports(column: str) -> str:
-    """Return the condition that the account may write for the host in a column, or for none."""
-    # A host that no account has reported yet is free: its workers may write before its agent does.
-    return f"COALESCE({column} = ANY ({HOSTS}), TRUE) OR flowctl_is_free_host({column})"
-
-
-OF_HOST = reports("agent")
-HAS_FUNCTIONS = f"""{HOSTS} IS NULL OR EXISTS (
-    SELECT 1 FROM deployment AS place
-    WHERE place.network = task.network AND place.processor = task.processor AND ({reports("place.agent")})
-)"""
-"""Functions are found on hosts to which their processor is deployed."""
-CONTINUED = "('queued', 'received', 'waiting', 'joined', 'cancelled')"
-"""Statuses of calls after a host completed their join, or retried or cancelled them for another host."""
-
 FUNCTIONS = """
 -- Accounts that are older than these functions may be used by workers on any host, until they get a
 -- new password.

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-NOT_OF_DELETED = (
-    "NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted"
-    " WHERE deleted.name = network AND at > deleted.since AND at <= deleted.until)"
-)
-"""The condition that a record is not that of a deleted network whose name is in use again."""
+from flowctl.state.db.account_conditions import NOT_OF_DELETED
 
 FUNCTIONS = f"""
 -- As `NameHistory.present`, for a network (`shop.`) or a socket.
@@ -82,15 +78,3 @@ REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_present_name, flowctl_periods, flowctl_has_renamings,
     flowctl_was_own_socket, flowctl_deleted_periods, flowctl_is_of_deleted CASCADE;
 """
-
-IS_OWN_RECORD = (
-    "EXISTS (SELECT 1 FROM flowctl_periods() AS own"
-    " WHERE own.name = network AND at > own.since AND at <= own.until)"
-    f" AND {NOT_OF_DELETED}"
-)
-"""The condition that a call, an event or a tag belongs to the networks of an account that is limited to some."""
-IS_OWN_CALL = (
-    "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || socket, at)"
-    " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"
-)
-"""The condition that a call is one of the sockets of a caller."""

@@ -27,7 +27,7 @@ from flowctl.state.accounts import (
     account_roles,
     account_triggers,
 )
-from flowctl.state.accounts.account_rules import RULES
+from flowctl.state.accounts.account_rules import RULES, payloads_of
 from flowctl.state.db import account_payloads
 from flowctl.state.db.database import Database
 
@@ -341,8 +341,8 @@ def _fill_template(text: str, schema: str) -> str:
             {
                 "target": table,
                 "reads": rule.reads,
-                "payloads": rule.payloads,
-                "message": account_payloads.MESSAGES.get(table, ""),
+                "payloads": payloads_of(table).columns,
+                "message": payloads_of(table).future_input,
                 "writes": rule.writes,
             }
             for table, rule in RULES.items()

@@ -19,6 +19,7 @@ from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
 from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader
+from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading
@@ -33,18 +34,9 @@ from flowctl.state.requests.sent_messages import TABLE as SENT
 from flowctl.state.schema import Schema, required_version
 
 _PAGE = 1000
-"""Rows that are read and written together."""
-_LARGE_PAGE, _CHUNK_PAGE = 50, 4
-_LARGE = frozenset(
-    {"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot", "project_blob"}
-    | {"stream_value", "task_entry"}
-    | {"held_call"}
-)
-"""The same for tables with payloads, of which each may have megabytes."""
+"""Rows that are written together."""
 _MOST_WRITTEN = 16 * 1024 * 1024
 """Approximate bytes that are written together."""
-_SEEDED = frozenset({"counter"})
-"""Tables in which `flowctl db init` leaves rows."""
 
 ReadValue = Callable[[StoredValue], Iterator[bytes]]
 """Yields the chunks of a value whose store is not the database."""
@@ -182,8 +174,7 @@ class Dumps(Repository):
     def _pages(self, table: type[Table], name: str = "") -> Iterator[Sequence[Any]]:
         driver, source = self.database.driver, name or table_name(table)
         names = ", ".join(f'"{column}"' for column in table._meta.columns)  # noqa: SLF001
-        size = _LARGE_PAGE if table_name(table) in _LARGE else _PAGE
-        size = _CHUNK_PAGE if table is ValueChunkRow else size
+        size = catalogue.TABLES[table_name(table)].page
         pages = driver.pages(self.database.cursor(), f'SELECT {names} FROM "{source}"', size)
         while True:
             with driver.at_work():  # the time limit applies to a page, not to the dump
@@ -268,11 +259,10 @@ class _Loading:
     def _refuse_content(self) -> None:
         driver = self._database.driver
         present = self._schema.own_tables()
-        for table in (name for name in map(table_name, ALL) if name not in _SEEDED):
-            if (
-                table in present
-                and self._database.execute(f'SELECT 1 FROM "{table}" LIMIT 1').fetchone()
-            ):
+        for table in map(table_name, ALL):
+            if table not in present or catalogue.TABLES[table].is_seeded:
+                continue
+            if self._database.execute(f'SELECT 1 FROM "{table}" LIMIT 1').fetchone():
                 raise Refused(
                     f"{driver.place} is not empty: its table {table} has rows",
                     remedy="use a new database, or replace this one: flowctl recover FILE --replace",

@@ -11,9 +11,11 @@ from typing import NamedTuple
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.states import ACTIVE
 from flowctl.state.calls.outbox import put_timers, timers_of
+from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import delete, insert, select, update
+from flowctl.state.db.table_life import Backup
 from flowctl.state.db.tables import CounterRow, table_name
 from flowctl.state.db.traffic_tables import LeaseRow, OutboxRow
 
@@ -83,8 +85,8 @@ def release(database: Database, at: datetime) -> int:
     Such calls were accepted after the backup had begun. Their records are deleted, so that a repeated
     message runs.
     """
-    database.execute("DELETE FROM worker_report")
-    database.execute("DELETE FROM scheduler")
+    for declared in catalogue.with_fate(Backup.EMPTIED):
+        database.execute(f'DELETE FROM "{declared.name}"')
     database.execute("DELETE FROM call_owner WHERE queue = ''")
     delete(database, LeaseRow, LeaseRow.name == "backup")
     update(database, LeaseRow, [_LEADER], expires_at=0)
@@ -120,13 +122,9 @@ def _set_timers(database: Database, at: datetime) -> None:
 
 def _delete_incomplete(database: Database) -> int:
     missing = " AND ".join(
-        f"NOT EXISTS (SELECT 1 FROM {table} WHERE {key} = call.id)"
-        for table, key in (
-            ("outbox", "message_id"),
-            ("timer", "message_id"),
-            ("held_call", "call_id"),
-            ("call_owner", "call_id"),
-        )
+        f"NOT EXISTS (SELECT 1 FROM {table} WHERE {declared.messages.call_column} = call.id)"
+        for table, declared in catalogue.TABLES.items()
+        if declared.messages
     )
     statuses = ", ".join(f"'{status}'" for status in ACTIVE)
     found = database.execute(f"DELETE FROM call WHERE status IN ({statuses}) AND {missing}")

@@ -31,6 +31,7 @@ from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.streams import shorten
+from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.fields import moment
@@ -41,9 +42,7 @@ from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
     EventRow,
-    FiringRow,
     ResultRow,
-    StreamValueRow,
 )
 from flowctl.state.records.retention import expired_calls
 from flowctl.state.records.tags import forget_tags
@@ -485,8 +484,8 @@ class Calls(Repository):
         ids += patterns_of(self.database, ids)
         forget_canvases(self.database, ids)
         delete_values(self.database, ids)
-        for table in (ResultRow, StreamValueRow, FiringRow):
-            delete(self.database, table, table.call_id.in_(ids))
+        for declared in catalogue.with_fate(table_life.Retention.WITH_CALL):
+            delete(self.database, declared.table, declared.table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
         gone = delete(self.database, CallRow, CallRow.id.in_(ids))
         forget_tags(self.database, {row[4] for row in rows})

@@ -45,6 +45,7 @@ from flowctl.planning.canvas import at, complete_child, complete_list, enter, fa
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.outbox import load_unsent, put
+from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
@@ -460,8 +461,8 @@ def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
 
 def forget_canvases(database: Database, ids: Sequence[str]) -> None:
     """Delete all data of canvases except the calls."""
-    for table in (CanvasNodeRow, CanvasSlotRow, CanvasFailureRow):
-        delete(database, table, table.canvas.in_(list(ids)))
+    for declared in catalogue.with_fate(table_life.Retention.WITH_CANVAS):
+        delete(database, declared.table, declared.table.canvas.in_(list(ids)))
     delete(database, CanvasRow, CanvasRow.id.in_(list(ids)))
 
 

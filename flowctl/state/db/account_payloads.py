@@ -132,18 +132,6 @@ PARTLY_VISIBLE = {
     "value_chunk": VisiblePart("content", "flowctl_visible_chunk", ("value_id", "position")),
 }
 VISIBLE_FUNCTIONS = ", ".join(part.function for part in PARTLY_VISIBLE.values())
-MESSAGES = {
-    "held_call": "message",
-    "slot": "message",
-    "firing": "message",
-    "outbox": "outgoing",
-    "call_owner": "message",
-    "canvas": "canvas",
-    "canvas_slot": "body",
-    "canvas_failure": "failure",
-    "value_chunk": "content",
-}
-"""The column of each table that has the input of a future call, and therefore whole links of approvals."""
 
 REMOVED = (
     f"DROP FUNCTION IF EXISTS {VISIBLE_FUNCTIONS},"

@@ -1,7 +1,7 @@
 """Lets senders read the database of 0.6.0, so that applications can be upgraded before their cluster.
 
 Queries get the values that the migrations would give: defaults for new columns, and no rows for new tables.
-A new table that is not listed here, and every write to something new, raises `SchemaMismatch`.
+A new table without `older_schema` in the catalogue, and every write to something new, raises `SchemaMismatch`.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ import re
 from functools import cache, lru_cache
 from pathlib import Path
 
+from flowctl.state.db import catalogue
+
 _MIGRATIONS = Path(__file__).parents[1] / "migrations"
 _ADDED = re.compile(r"^ALTER TABLE (\w+) ADD COLUMN (\w+) .*?(?: DEFAULT (.*))?;", re.MULTILINE)
-_NEW_TABLES: dict[str, str] = {}
-"""The new tables that senders read, with a value for each column."""
+_CREATED = re.compile(r"^CREATE TABLE (\w+)", re.MULTILINE)
 
 
 @lru_cache(1000)
@@ -28,7 +29,10 @@ def for_older_schema(sql: str, version: int) -> str:
     for table, column, default in _new_columns(version):
         for alias in re.findall(rf'"{table}" AS ("\w+")', sql):
             sql = sql.replace(f'{alias}."{column}"', default or "NULL")
-    for table, columns in _NEW_TABLES.items():
+    for table in _new_tables(version):
+        columns = catalogue.TABLES[table].older_schema if table in sql else ""
+        if not columns:
+            continue
         empty = f"(SELECT {columns} WHERE FALSE)"
         sql = sql.replace(f'"{table}" AS "', f'{empty} AS "')
         sql = sql.replace(f"FROM {table} ", f"FROM {empty} AS {table} ")
@@ -38,5 +42,17 @@ def for_older_schema(sql: str, version: int) -> str:
 @cache
 def _new_columns(version: int) -> list[tuple[str, str, str]]:
     """Return table, name and default of the columns that later migrations add."""
-    later = [file for file in _MIGRATIONS.glob("*.sql") if int(file.name[:4]) > version]
-    return [found for file in later for found in _ADDED.findall(file.read_text())]
+    return _ADDED.findall(_later_migrations(version))
+
+
+@cache
+def _new_tables(version: int) -> list[str]:
+    """Return the tables that later migrations add, and that still exist."""
+    later = _later_migrations(version)
+    return [table for table in _CREATED.findall(later) if f"DROP TABLE {table};" not in later]
+
+
+def _later_migrations(version: int) -> str:
+    """Return the SQL of the migrations after a schema version."""
+    files = [file for file in _MIGRATIONS.glob("*.sql") if int(file.name[:4]) > version]
+    return "\n".join(file.read_text() for file in files)

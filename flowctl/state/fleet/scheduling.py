@@ -22,7 +22,6 @@ from flowctl.state.db.rows import (
     bump_revision,
     check_term,
     delete,
-    expire,
     insert_many,
     load,
     record,
@@ -231,16 +230,9 @@ class Scheduling(Repository):
         ]
         return sorted(found, key=lambda sample: sample.at)
 
-    def expire(self, before: datetime) -> int:
-        """Delete older samples and due times, except the last `KEPT_RUNS` of each socket; return their number."""
-        gone, is_over = self._expire_fires(before), False
-        while not is_over:
-            count, is_over = self._expire_samples(before)
-            gone += count
-        return gone
-
     @writing
-    def _expire_fires(self, before: datetime) -> int:
+    def expire(self, before: datetime) -> int:
+        """Delete older due times, except the last `KEPT_RUNS` of each socket; return their number."""
         is_old = (
             FireRow.due_at < before,
             FireRow.sent_at.is_null() | (FireRow.sent_at < before),
@@ -260,10 +252,6 @@ class Scheduling(Repository):
             older = FireRow.socket == socket, FireRow.due_at < self.remembered_since(socket)
             gone += delete(self.database, FireRow, *is_old, *older)
         return gone
-
-    @writing
-    def _expire_samples(self, before: datetime) -> tuple[int, bool]:
-        return expire(self.database, SampleRow, before)
 
     def _first(self, fire: Fire) -> bool:
         row = {name: value for name, value in structs.asdict(fire).items() if name != "missed"}

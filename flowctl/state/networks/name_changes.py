@@ -16,18 +16,17 @@ from flowctl.errors import Refused
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus
+from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.place_locks import HELD, lock_places, lock_socket_names
 from flowctl.state.db.rows import count, delete, insert, load, record, select, update
-from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketIdentityRow, SocketRow
+from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     CallRow,
     FireRow,
-    FiringRow,
-    GatheringRow,
     HeldCallRow,
     OutboxRow,
     SlotRow,
@@ -70,8 +69,9 @@ def rename(database: Database, old: str, new: str, *, merges: bool = False) -> N
     network = new.partition(".")[0]
     former_network = old.partition(".")[0]
     if network != former_network:
-        for table in (NameChangeRow, SocketIdentityRow):
-            update(database, table, [table.network == former_network], network=network)
+        _follow_network(database, former_network, network)
+    else:
+        _follow_socket(database, network, old.partition(".")[2], new.partition(".")[2])
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
@@ -82,6 +82,28 @@ def rename(database: Database, old: str, new: str, *, merges: bool = False) -> N
         record(database, "queue", old, _RENAMING, new, network)
     else:
         record(database, "plug", old.partition(".")[2], _RENAMING, new.partition(".")[2], network)
+
+
+def _follow_network(database: Database, old: str, new: str) -> None:
+    """Replace the name of a network in the tables that follow it without a foreign key."""
+    for declared in catalogue.with_fate(table_life.Renaming.FOLLOWS):
+        place = declared.network
+        if isinstance(place, table_life.InColumn) and not place.has_foreign_key:
+            is_own = declared.column(place.column) == old
+            update(database, declared.table, [is_own], **{place.column: new})
+
+
+def _follow_socket(database: Database, network: str, old: str, new: str) -> None:
+    """Replace the name of a socket (`price.total`), or of all of a processor (`price.`), within a network."""
+    for column in catalogue.following_columns(table_life.Name.SOCKET):
+        rename_in(database, column, old, new, column.model.network == network)
+
+
+def follow_processor(database: Database, network: str, old: str, new: str) -> None:
+    """Replace the name of a processor in the columns that follow it."""
+    for column in catalogue.following_columns(table_life.Name.PROCESSOR):
+        table = column.model
+        update(database, table, [table.network == network, column == old], **{column.name: new})
 
 
 def forget_former_values(database: Database, name: str) -> None:
@@ -190,8 +212,8 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
         return [_renamed(column, old, new).in_(present)] if old.endswith(".") else []
 
     lock_socket_names(database, is_changing=True)
-    for table in (SlotRow, GatheringRow, FiringRow):
-        rename_in(database, table.socket, old, new, *is_of_present(table.socket))
+    for column in catalogue.following_columns(table_life.Name.FULL_SOCKET):
+        rename_in(database, column, old, new, *is_of_present(column))
     lock_places(database, [(HELD, old.partition(".")[0])])
     has_socket = is_of_present(HeldCallRow.socket)
     # The queue of a plug may begin with the name of a processor, and keep it.
@@ -222,6 +244,19 @@ def is_covered(column: Any, name: str) -> Any:
     if name.endswith("."):
         return (column >= name) & (column < f"{name[:-1]}/")  # `.` is followed by `/`
     return column.in_([name, name + DEAD])
+
+
+def rows_of_network(declared: table_life.Declaration, network: str) -> Any:
+    """Return the condition for the rows of a table that have the name of a network; false if no column has it."""
+    match declared.network:
+        case table_life.InColumn(column=column):
+            return declared.column(column) == network
+        case table_life.InFullName(column=column):
+            return is_covered(declared.column(column), f"{network}.")
+        case table_life.InRecord():
+            return declared.table.network == network
+        case _:
+            return SQL("1 = 0")
 
 
 def calls_under_all_names(database: Database, network: str, processor: str, socket: str) -> Any:

@@ -7,6 +7,7 @@ from typing import Any
 from peewee import SQL, fn
 
 from flowctl.model.calls.messages import PURGED
+from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, select
 from flowctl.state.db.tables import (
@@ -23,22 +24,15 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
-    EventRow,
-    FireRow,
-    FiringRow,
-    GatheringRow,
     HeldCallRow,
-    ResultRow,
     RunTagRow,
     SlotRow,
-    StreamValueRow,
-    TaskEntryRow,
     TimerRow,
 )
 from flowctl.state.networks import name_changes
 from flowctl.state.networks.removal import IS_LEFT, end_waits
 
-_IN_NETWORK: tuple[Any, ...] = (
+_REPORTED: tuple[Any, ...] = (
     ProcessorRow,
     TaskRow,
     SocketRow,
@@ -47,12 +41,13 @@ _IN_NETWORK: tuple[Any, ...] = (
     DeploymentRow,
     WorkerRow,
 )
+"""The objects whose numbers a deletion reports. Foreign keys delete them, and more."""
 
 
 def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, int]:
     """Delete a network with all its objects and return the number of rows by table."""
     counts = {
-        table_name(table): count(database, table, table.network == name) for table in _IN_NETWORK
+        table_name(table): count(database, table, table.network == name) for table in _REPORTED
     }
     for (socket,) in select(database, [SocketRow.queue], SocketRow.network == name):
         end_waits(database, socket)
@@ -64,28 +59,35 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 
 def _purge(database: Database, network: str) -> dict[str, int]:
     """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
-    prefix = f"{network}."
-    delete(
-        database, SlotRow, name_changes.is_covered(SlotRow.socket, prefix), SQL(f"NOT {IS_LEFT}")
-    )
-    for table in (GatheringRow, FiringRow, FireRow):
-        delete(database, table, name_changes.is_covered(table.socket, prefix))
+    is_at_socket = name_changes.is_covered(SlotRow.socket, f"{network}.")
+    delete(database, SlotRow, is_at_socket, SQL(f"NOT {IS_LEFT}"))
     is_own = name_changes.calls_under_all_names(database, network, "", "")
     if is_own is None:
         is_own = CallRow.network == network
-    calls = CallRow.select(CallRow.id).where(is_own)
-    results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
-    delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
-    delete(database, TaskEntryRow, TaskEntryRow.network == network)
-    delete(
-        database, RunTagRow, _is_of_network(database, RunTagRow, network), ~_has_stored_message()
-    )
-    events = delete(database, EventRow, _is_of_network(database, EventRow, network))
+    counts: dict[str, int] = {}
+    for declared in _purged(table_life.InFullName):
+        delete(database, declared.table, name_changes.rows_of_network(declared, network))
+    for declared in _purged(table_life.OfCall):
+        calls = CallRow.select(CallRow.id).where(is_own)
+        counts[declared.name] = delete(database, declared.table, declared.table.call_id.in_(calls))
+    for declared in _purged(table_life.InColumn):
+        delete(database, declared.table, name_changes.rows_of_network(declared, network))
+    is_own_tag = _is_of_network(database, RunTagRow, network)
+    delete(database, RunTagRow, is_own_tag, ~_has_stored_message())
+    for declared in _purged(table_life.InRecord):
+        is_own_record = _is_of_network(database, declared.table, network)
+        counts[declared.name] = delete(database, declared.table, is_own_record)
     # The calls of purged messages end now, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
     gone = delete(database, CallRow, is_own, ~is_purged, ~is_left)
-    return {"call": gone, "result": results, "event": events}
+    return {"call": gone, "result": counts["result"], "event": counts["event"]}
+
+
+def _purged(kind: type) -> list[table_life.Declaration]:
+    """Return the tables that are purged without special code, and find their network in this way."""
+    tables = catalogue.with_fate(table_life.Deletion.PURGED)
+    return [declared for declared in tables if isinstance(declared.network, kind)]
 
 
 def _is_of_network(database: Database, table: Any, network: str) -> Any:

@@ -14,9 +14,10 @@ from flowctl.model.calls.dropped_sends import DROPPED_SENDS
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.cluster.retention import NO_LETTERS, Age, DeadLetterSockets
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasFailureRow
 from flowctl.state.db.database import Repository, reading, writing
-from flowctl.state.db.rows import count, delete, insert, load, update, within
+from flowctl.state.db.rows import count, delete, expire, insert, load, update, within
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
@@ -32,15 +33,17 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
+from flowctl.state.networks import name_changes
 from flowctl.state.networks.journal import expired_changes
 
-_TABLES: dict[str, Any] = {
+_RECORDS: dict[str, Any] = {
     "calls": CallRow,
     "events": EventRow,
     "samples": SampleRow,
     "trash": TrashRow,
     "journal": JournalRow,
 }
+"""The table whose rows are counted, by the kind of records."""
 
 
 class Retention(Repository):
@@ -83,7 +86,7 @@ class Retention(Repository):
         letters: DeadLetterSockets = NO_LETTERS,
     ) -> int:
         """Return how many records would be deleted; see `expired_calls`."""
-        table = _TABLES[kind]
+        table = _RECORDS[kind]
         if table is JournalRow:
             return count(self.database, table, *expired_changes(self.database, before, network))
         where = [table.at < before, *(within(table, network=network) if network else [])]
@@ -92,6 +95,22 @@ class Retention(Repository):
         elif table is EventRow:
             where.append(event_may_expire())
         return count(self.database, table, *where)
+
+    def expire(self, kind: str, before: datetime, network: str = "") -> int:
+        """Delete the older rows of the tables that declare `Expires(kind)`; return the number of such records."""
+        records = 0
+        for declared in catalogue.with_fate(table_life.Expires(kind)):
+            where = [name_changes.rows_of_network(declared, network)] if network else []
+            is_done = False
+            while not is_done:
+                deleted, is_done = self._expire_some(declared.table, before, where)
+                if declared.table is _RECORDS.get(kind):
+                    records += deleted
+        return records
+
+    @writing
+    def _expire_some(self, table: Any, before: datetime, where: list[Any]) -> tuple[int, bool]:
+        return expire(self.database, table, before, *where)
 
 
 def expired_calls(before: datetime, network: str, letters: DeadLetterSockets) -> list[Any]:

@@ -19,9 +19,8 @@ from flowctl.model.cluster.stored_values import (
     StoreUsage,
 )
 from flowctl.portable.formats.references import MARK, ids_in
-from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.accounts.accounts import Accounts
-from flowctl.state.db.all_tables import ALL
+from flowctl.state.db import catalogue
 from flowctl.state.db.bulk_sql import chunks, delete_keys
 from flowctl.state.db.database import (
     Repository,
@@ -33,12 +32,10 @@ from flowctl.state.db.database import (
 )
 from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
-from flowctl.state.db.tables import NetworkRow, table_name
+from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
 
-_INDEXED = {"call": "input", "result": "body", "stream_value": "body"}
-"""Records are many, so an index selects those with references."""
 _IN_BASE64 = [b64encode(MARK[skip:][: (len(MARK) - skip) // 3 * 3]).decode() for skip in range(3)]
 """A stored message has its body as base64, which contains one of these texts if it has a reference."""
 _BODY = re.compile(rb'"body":"([A-Za-z0-9+/]+)')
@@ -187,16 +184,17 @@ class StoredValues(Repository):
     def referenced(self) -> set[str]:
         """Return the IDs in all payloads of the database.
 
-        These are the columns that the rules of accounts hide, so a new table needs no code here.
+        The catalogue declares them, so a new table needs no code here.
         """
-        found: set[str] = set()
-        for table in map(table_name, ALL):
-            if table in _INDEXED:
-                found.update(self._ids(table, _INDEXED[table], [MARK.decode()]))
-            elif table != "value_chunk":
-                for column in RULES[table].payloads:
-                    found.update(self._ids(table, column, [MARK.decode(), *_IN_BASE64]))
-        return found
+        value_ids: set[str] = set()
+        for table, declared in catalogue.TABLES.items():
+            payloads = declared.payloads
+            if payloads.indexed:
+                value_ids.update(self._ids(table, payloads.indexed, [MARK.decode()]))
+            elif declared.table is not ValueChunkRow:  # the values themselves
+                for column in payloads.columns:
+                    value_ids.update(self._ids(table, column, [MARK.decode(), *_IN_BASE64]))
+        return value_ids
 
     def _ids(self, table: str, column: str, signs: Sequence[str]) -> Iterator[str]:
         driver = self.database.driver

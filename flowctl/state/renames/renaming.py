@@ -55,7 +55,6 @@ from flowctl.state.db.tables import (
     ProcessorRow,
     SecretRow,
     SocketRow,
-    WorkerRow,
 )
 from flowctl.state.db.traffic_tables import (
     GatheringRow,
@@ -135,8 +134,7 @@ class Renaming(Repository):
         self._follow_in_recipe(network, old, new, names)
         lock = exactly(ObjectLockRow, network=network, kind="processor", name=old)
         update(self.database, ObjectLockRow, lock, name=new)
-        workers = exactly(WorkerRow, network=network, processor=old)
-        update(self.database, WorkerRow, workers, processor=new)
+        name_changes.follow_processor(self.database, network, old, new)
         if sockets:  # the plugs of a network that is used as a processor keep their queues
             name_changes.rename(self.database, f"{network}.{old}.", f"{network}.{new}.")
         name_changes.confirm_names(self.database, network)

@@ -40,6 +40,7 @@ from flowctl.services.values.transfers import chunks_for_dump
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.backup.dump_format import DumpReader, Header, TableHeader
 from flowctl.state.backup.dumps import Loaded
+from flowctl.state.db import catalogue
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
 from flowctl.text import texts
@@ -51,7 +52,6 @@ CALLS_TIMEOUT = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
 """Maximum difference between the clocks of hosts."""
-_MESSAGE_TABLES = ("outbox", "timer", "held_call")
 
 Progress = Callable[[str], object]
 
@@ -69,7 +69,16 @@ class Contents(Struct, frozen=True, kw_only=True):
 
 def message_count(rows: Mapping[str, int]) -> int:
     """Return the number of messages in a backup with these numbers of rows by table."""
-    return sum(rows.get(table, 0) for table in _MESSAGE_TABLES)
+    return sum(rows.get(table, 0) for table in _message_tables())
+
+
+def _message_tables() -> list[str]:
+    """Return the tables of which each row is a message."""
+    return [
+        table
+        for table, declared in catalogue.TABLES.items()
+        if declared.messages and declared.messages.is_counted
+    ]
 
 
 def write(control: Control, put: Callable[[bytes], object], report: Progress) -> dict[str, int]:
@@ -314,7 +323,7 @@ def contents(stream: BinaryIO, name: str) -> Contents:
             part = reader.read(line, TableHeader)
             shown = {
                 "network": ("name", networks.append),
-                **dict.fromkeys(_MESSAGE_TABLES, ("queue", _adder(messages))),
+                **dict.fromkeys(_message_tables(), ("queue", _adder(messages))),
             }
             column, add = shown.get(part.table, ("", None))
             while (line := reader.next()).startswith("["):

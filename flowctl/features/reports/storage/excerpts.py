@@ -7,29 +7,17 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.backup.dump_format import FORMAT, End, Header, TableHeader
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
 from flowctl.state.db.all_tables import ALL
+from flowctl.state.db.catalogue import TABLES
 from flowctl.state.db.database import Repository, snapshot
 from flowctl.state.db.fields import JsonColumn, TextColumn
-from flowctl.state.db.tables import Table, table_name
+from flowctl.state.db.table_life import Declaration, Excerpt
+from flowctl.state.db.tables import table_name
 from flowctl.state.schema import required_version
 
-MOST = 20_000
-"""Rows of tables that describe the present state."""
-_NEWEST = {"call": "at", "event": "id", "sample": "at", "journal": "id"}
-"""Tables that grow with time, with the column by which their newest rows are found."""
-_LIMITS = {"call": 2_000, "event": 5_000, "sample": 20_000, "journal": 500}
 _FAILED = 500
-_INCLUDED = frozenset(
-    {
-        "counter", "network", "agent_spec", "object_lock", "processor", "task", "socket", "plug",
-        "node", "agent", "deployment", "worker", "worker_report", "lease", "alert", "rulebook",
-        "retention", "rollout", "scheduler", *_LIMITS,
-    }
-)  # fmt: skip
-"""All others contain accounts, secrets, payloads, or messages between programs."""
 
 
 class TableExcerpt(NamedTuple):
@@ -65,22 +53,27 @@ class Excerpts(Repository):
 
         Without `payloads`, columns that some accounts may not read are empty.
         """
-        return [
-            self._excerpt(table, () if payloads else RULES[table_name(table)].payloads)
-            for table in ALL
-            if table_name(table) in _INCLUDED
-        ]
+        excerpts = []
+        for table in ALL:  # parents first, so that the excerpts can be loaded
+            declared = TABLES[table_name(table)]
+            if declared.excerpt:
+                hidden = () if payloads else declared.payloads.columns
+                excerpts.append(self._excerpt(declared, declared.excerpt, hidden))
+        return excerpts
 
-    def _excerpt(self, table: type[Table], hidden: Sequence[str]) -> TableExcerpt:
-        name, fields = table_name(table), table._meta.columns  # noqa: SLF001
+    def _excerpt(
+        self, declared: Declaration, excerpt: Excerpt, hidden: Sequence[str]
+    ) -> TableExcerpt:
+        name = declared.name
+        fields = declared.table._meta.columns  # noqa: SLF001
         part = PARTLY_VISIBLE.get(name)
         empty = set(hidden) - {part and part.column}
         columns = ", ".join("''" if column in empty else f'"t"."{column}"' for column in fields)
         select = f'SELECT {columns} FROM "{name}" AS "t"'
-        newest = f'ORDER BY "{_NEWEST[name]}" DESC' if name in _NEWEST else ""
+        newest = f'ORDER BY "{excerpt.newest_by}" DESC' if excerpt.newest_by else ""
         # Events of kind `batch` describe many calls, with their data.
         listed = "WHERE kind <> 'batch'" if name == "event" else ""
-        rows = self._rows(f"{select} {listed} {newest} LIMIT {_LIMITS.get(name, MOST)}")
+        rows = self._rows(f"{select} {listed} {newest} LIMIT {excerpt.most}")
         if name == "call":  # failures may be older than the newest calls
             failed = f"{select} WHERE status = 'failed' {newest} LIMIT {_FAILED}"
             rows = sorted({*rows, *self._rows(failed)})

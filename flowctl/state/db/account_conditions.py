@@ -1,11 +1,13 @@
-"""The form of a rule of `account_rules.py`, and the SQL conditions that many rules share."""
+"""The SQL conditions that the rights of many tables share; `accounts/` defines their functions."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 NETWORKS = "((SELECT flowctl_networks())::text[])"
 """The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
+HOSTS = "((SELECT flowctl_hosts())::text[])"
+"""The hosts of the present account; NULL if it may write for all. Evaluated once per statement."""
+SOCKETS = "((SELECT flowctl_sockets())::text[])"
+"""The sockets of the present account; NULL if it is not a caller."""
 NO_PERSON = "NOT (SELECT flowctl_is_person())"
 """Whether the account is that of an agent or scheduler, or the role has no account."""
 
@@ -14,6 +16,24 @@ ENDS_CALLS = (
     f"(SELECT flowctl_may('scheduler') OR flowctl_may('administer') AND {NETWORKS} IS NULL)"
 )
 """Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
+
+NOT_OF_DELETED = (
+    "NOT EXISTS (SELECT 1 FROM flowctl_deleted_periods() AS deleted"
+    " WHERE deleted.name = network AND at > deleted.since AND at <= deleted.until)"
+)
+"""The condition that a record is not that of a deleted network whose name is in use again."""
+
+IS_OWN_RECORD = (
+    "EXISTS (SELECT 1 FROM flowctl_periods() AS own"
+    " WHERE own.name = network AND at > own.since AND at <= own.until)"
+    f" AND {NOT_OF_DELETED}"
+)
+"""The condition that a call, an event or a tag belongs to the networks of an account that is limited to some."""
+IS_OWN_CALL = (
+    "CASE WHEN (SELECT flowctl_has_renamings()) THEN flowctl_was_own_socket(network || '.' || socket, at)"
+    " ELSE network || '/' || socket = ANY ((SELECT flowctl_sockets())::text[]) END"
+)
+"""The condition that a call is one of the sockets of a caller."""
 
 
 def if_limited(condition: str) -> str:
@@ -48,22 +68,10 @@ def mentions_none(texts: str) -> str:
     )
 
 
-class Rule(NamedTuple):
-    """The access to one table."""
+def reports(column: str) -> str:
+    """Return the condition that the account may write for the host in a column, or for none."""
+    # A host that no account has reported yet is free: its workers may write before its agent does.
+    return f"COALESCE({column} = ANY ({HOSTS}), TRUE) OR flowctl_is_free_host({column})"
 
-    rows: str
-    """The SQL condition for the rows that an account can read and write; empty for all."""
-    writes: dict[str, str]
-    """Privileges by right, as in GRANT."""
-    reads: str = "read"
-    """The right that reading requires; empty if every account may read."""
-    payloads: tuple[str, ...] = ()
-    """Columns that accounts without access to payloads cannot read."""
-    checks: str = ""
-    """A further condition for rows that are written: workers call what these rows name."""
-    limits: dict[str, str] = {}
-    """Further SQL conditions by statement: for the new row of an INSERT, else for the present row."""
-    updated: str = ""
-    """The condition for the new row of an UPDATE; if empty, that for its present row."""
-    author: str = ""
-    """The column for which the server enters the account that writes a row."""
+
+OF_HOST = reports("agent")

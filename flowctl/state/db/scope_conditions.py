@@ -1,0 +1,72 @@
+"""The parts of the SQL conditions by which a store reads only some networks, on both databases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from flowctl.model.networks.name_history import Span
+from flowctl.state.db.fields import micros
+
+IS_NOT_OF_DELETED = (
+    "NOT EXISTS (SELECT 1 FROM deleted_network AS deleted"
+    " WHERE deleted.name = network AND at > deleted.since AND at <= deleted.until)"
+)
+"""The condition that a record is not that of a deleted network whose name is in use again."""
+
+
+class Reader(NamedTuple):
+    """Whoever reads only some networks."""
+
+    networks: tuple[str, ...]
+    spans: tuple[Span, ...]
+    """The names that these networks have had, each with its period."""
+    is_sqlite: bool
+
+    def table(self, name: str) -> str:
+        """Return the SQL name of a whole table."""
+        # Inside of its own definition, SQLite reads an unqualified name as that of the expression.
+        return f'main."{name}"' if self.is_sqlite else f'"{name}"'
+
+    def has_network(self, column: str = "network") -> str:
+        """Return the condition that a column has the name of one of the networks."""
+        return f"{column} IN ({_quoted(self.networks)})"
+
+    def has_prefix(self, column: str, separator: str = ".") -> str:
+        """Return the condition that a column begins with one of the networks and a separator."""
+        tests = []
+        for network in self.networks:
+            prefix = network + separator
+            tests.append(f"substr({column}, 1, {len(prefix)}) = {_quoted([prefix])}")
+        return f"({' OR '.join(tests)})"
+
+    def has_record(self) -> str:
+        """Return the condition that the `network` of a record meant one of the networks at its time `at`."""
+        lasting_names = []
+        tests = []
+        for span in self.spans:
+            if span.since or span.until:
+                tests.append(_is_within(span))
+            else:
+                lasting_names.append(span.name.removesuffix("."))
+        if lasting_names:
+            tests.insert(0, f"network IN ({_quoted(lasting_names)})")
+        is_own = " OR ".join(tests) or "1 = 0"
+        return f"(({is_own}) AND {IS_NOT_OF_DELETED})"
+
+
+def _is_within(span: Span) -> str:
+    """Return the condition that a record has the name of a span, and is from its period."""
+    network = span.name.removesuffix(".")
+    tests = [f"network = {_quoted([network])}"]
+    if span.since:
+        tests.append(f"at > {micros(span.since)}")
+    if span.until:
+        tests.append(f"at <= {micros(span.until)}")
+    return " AND ".join(tests)
+
+
+def _quoted(texts: Iterable[str]) -> str:
+    """Return texts as SQL literals, separated by commas."""
+    escaped = (text.replace("'", "''") for text in texts)
+    return ", ".join(f"'{text}'" for text in escaped)
