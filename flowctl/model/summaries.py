@@ -49,6 +49,8 @@ class QueueRow(Struct, frozen=True):
     """Messages that wait for a delay or a retry."""
     held_calls: int | None = None
     """Messages that wait in the database for their partition, their turn or a decision."""
+    is_paused: bool = False
+    """Whether its `reason` is a pause."""
 
     @property
     def due(self) -> int:
@@ -235,11 +237,10 @@ class ScheduleRow(Struct, frozen=True):
     """The time of the last scheduled call."""
     next: datetime | None
     """None if the schedule has ended, or the processor is requested to stop."""
-    served: bool = True
-    """Whether its socket and its processor are requested to run."""
+    suspension: str = ""
+    """The sentence on why its socket or processor is stopped or paused; empty if neither is."""
     is_overdue: bool = False
     """Whether its last due time has passed, and no scheduler has processed it."""
-    is_socket_paused: bool = False
 
     @property
     def status(self) -> str:
@@ -250,7 +251,7 @@ class ScheduleRow(Struct, frozen=True):
         """
         if self.schedule.paused:
             return "paused"
-        if not self.served:
+        if self.suspension:
             return "stopped"
         if self.is_overdue:
             return "overdue"
@@ -271,12 +272,7 @@ class ScheduleRow(Struct, frozen=True):
             return f"{self.name}: next call at {clock_time(self.next, 'seconds')}"
         if self.schedule.paused:
             return f"the schedule of {self.name} is paused; flowctl schedule resume {self.name}"
-        if self.is_socket_paused:
-            return f"{self.name} is not called while it is paused; flowctl resume {self.name}"
-        if not self.served:
-            processor = self.name.partition(".")[0]
-            return f"{self.name} is not called: processor {processor} is not running"
-        return f"{self.name} is not called again: its schedule has ended"
+        return self.suspension or f"{self.name} is not called again: its schedule has ended"
 
 
 class FailureGroup(Struct, frozen=True):

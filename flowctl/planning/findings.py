@@ -1,5 +1,6 @@
 """The findings about agents, processors, queues and calls: each condition and its words.
 
+Why a socket does not run is in `socket_state.py`.
 Services and the scheduler read the objects; `features/monitoring/services/checks.py` runs all checks.
 """
 
@@ -31,8 +32,6 @@ NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 """Why no worker consumes a queue, if its processor has no obstacle."""
 FOR_ROOM = "for room in queue"
 """Marks the alert about a wait for a full queue, which ends with its remedy."""
-PAUSED = "is paused on request"
-"""What follows the name of a paused socket or processor."""
 BRIEF_JOIN = timedelta(seconds=5)
 """Time for which a value may wait in a join without being shown, or reported if its run has failed."""
 LONG_JOIN = timedelta(minutes=5)
@@ -162,44 +161,6 @@ def about(
         "processors", severity, first, remedy, newline + rest,
         kind="processor", name=processor.name, network=processor.network, processor=processor.name,
     )  # fmt: skip
-
-
-def of_processor(processor: Processor) -> list[Finding]:
-    """Return why a processor accepts no calls, or fewer than it should; requests of users come first."""
-    return list(filter(None, (*requests(processor), undesired_state(processor))))
-
-
-def requests(processor: Processor) -> Iterator[Finding]:
-    """Yield the requests of users that prevent a processor from accepting calls."""
-    name, spec = processor.name, processor.spec
-    if not spec.enabled:
-        text = f"{name} is disabled (`enabled: false`)"
-        yield about(processor, text, "change the recipe and apply it")
-    elif processor.requested_status is not Desired.RUNNING:
-        text = f"{name} is {processor.requested_status} on request"
-        yield about(processor, text, f"flowctl start {name}")
-    if gate := closed_gate(processor):
-        yield gate
-    if not spec.concurrency and not spec.scale:
-        yield about(processor, f"{name} is scaled to concurrency 0", f"flowctl scale {name}=1")
-
-
-def closed_gate(processor: Processor) -> Finding | None:
-    """Return a finding if a processor is a closed gate."""
-    if not processor.closed:
-        return None
-    name = processor.name
-    return about(processor, f"gate {name} is closed", f"flowctl gate open {name}")
-
-
-def paused_sockets(processor: Processor) -> list[Finding]:
-    """Return a finding for each socket of a processor that is paused."""
-    return [paused_socket(processor, name) for name in processor.paused_sockets]
-
-
-def paused_socket(processor: Processor, socket: str) -> Finding:
-    """Return the finding about a paused socket."""
-    return about(processor, f"{socket} {PAUSED}", f"flowctl resume {processor.network}/{socket}")
 
 
 def undesired_state(processor: Processor) -> Finding | None:

@@ -51,11 +51,6 @@ class Health(Struct, frozen=True, kw_only=True):
         return serves and self.deployed == target_concurrency(processor)
 
 
-def should_run(processor: Processor) -> bool:
-    """Return whether a processor is enabled, and neither paused nor stopped."""
-    return processor.spec.enabled and processor.requested_status is Desired.RUNNING
-
-
 def health(
     processor: Processor,
     deployments: Sequence[Deployment],
@@ -162,7 +157,7 @@ def progress(processor: Processor) -> Progress:
     name, spec = processor.name, processor.spec
     if spec.network:  # its copies do the work, and have their own states
         return Progress(True, f"{name} is network {spec.network}")
-    if not should_run(processor):
+    if not spec.enabled or processor.requested_status is not Desired.RUNNING:
         return _progress_to_rest(processor)
     running, deployed = processor.running_concurrency, processor.deployed_concurrency
     if spec.scale is None and spec.concurrency == 0:

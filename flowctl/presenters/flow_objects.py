@@ -41,7 +41,7 @@ def _processors(control: Control, which: Selection) -> Table:
 
 
 def _processor(control: Control, name: str) -> Sheet:
-    from flowctl.planning import findings
+    from flowctl.planning import socket_state
     from flowctl.render.calls import call_tables as traffic_views
     from flowctl.render.cluster import fleet as fleet_views
     from flowctl.render.cluster.health import with_findings
@@ -65,8 +65,9 @@ def _processor(control: Control, name: str) -> Sheet:
     )
     newer = next((item.newest for item in library.find_outdated(control, [found])), 0)
     sheet = flow_views.processor_sheet(found, own, tables, now, newer)
-    obstacles = findings.of_processor(health.live(control, found))
-    return with_findings(sheet, [*obstacles, *findings.paused_sockets(found)])
+    obstacles = socket_state.find_obstacles(health.live(control, found), among=socket_state.BLOCKS)
+    obstacles += socket_state.held_sockets(found).values()
+    return with_findings(sheet, [obstacle.finding for obstacle in obstacles])
 
 
 def _sockets(control: Control, which: Selection) -> Table:
@@ -75,6 +76,7 @@ def _sockets(control: Control, which: Selection) -> Table:
 
 
 def _socket(control: Control, name: str) -> Sheet:
+    from flowctl.planning import socket_state
     from flowctl.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
@@ -92,17 +94,17 @@ def _socket(control: Control, name: str) -> Sheet:
 
         path = webhook_addresses.visible_paths(control, found.network).get(found.name, "")
         sheet = flow_views.with_webhook(sheet, found, found.spec.webhook, path)
-    if found.spec.webhook is None and not found.paused:
+    processor = control.store.flows.processor(found.processor, found.network)
+    obstacle = socket_state.held_sockets(processor).get(found.name)
+    if found.spec.webhook is None and obstacle is None:
         return sheet
     from flowctl.features.monitoring.services.checks import refused_deliveries
-    from flowctl.planning.findings import paused_socket
     from flowctl.render.cluster.health import with_findings
 
     refused = refused_deliveries(control, found.network)
     own = [finding for finding in refused if finding.name == found.name]
-    if found.paused:
-        processor = processors.find(control, f"{found.network}/{found.processor}")
-        own.insert(0, paused_socket(processor, found.name))
+    if obstacle:
+        own.insert(0, obstacle.finding)
     return with_findings(sheet, own)
 
 

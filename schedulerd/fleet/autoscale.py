@@ -17,8 +17,8 @@ from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import WorkerStatus
+from flowctl.planning import socket_state
 from flowctl.planning.autoscale import ScalingHistory, autoscale
-from flowctl.planning.health import should_run
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.quiet_queues import QuietQueues, awake
@@ -46,13 +46,18 @@ class Autoscaler:
     def run(self) -> int:
         """Measure and rescale; return the number of changed processors."""
         model = self._flow_cache.fresh()
-        scaled = [(p, p.spec.scale) for p in model.processors if p.spec.scale and should_run(p)]
+        scaled = [
+            (processor, processor.spec.scale)
+            for processor in model.processors
+            if processor.spec.scale and socket_state.should_run(processor)
+        ]
         self._policies.begin({_key(processor): scale.policy for processor, scale in scaled})
         if not scaled:
             return 0
         queues: dict[Key, list[str]] = {_key(processor): [] for processor, _ in scaled}
         for name, key in model.consumers.items():
-            if key in queues and name not in model.paused:
+            # More concurrency does not help calls that a user keeps waiting.
+            if key in queues and name not in model.held:
                 queues[key].append(name)
         workers = self._control.store.fleet.workers()
         active, quiet = awake(workers), self._quiet.names
@@ -69,8 +74,7 @@ class Autoscaler:
             own[worker.network, worker.processor].append(worker)
         changed = 0
         for processor, scale in scaled:
-            # A higher concurrency does not open a gate that the user closed.
-            served = [] if processor.closed else queues[_key(processor)]
+            served = queues[_key(processor)]
             known = [depths[name] for name in served if name in depths]
             load = _load(processor, scale, known, own[_key(processor)])
             load = _with_held(load, [held[name] for name in served if name in held])
@@ -134,8 +138,10 @@ def _with_held(load: Load, ready: list[int]) -> Load:
 def _without_rate_limited(processor: Processor, load: Load) -> Load:
     """Return a load without calls that wait for the rate limit: concurrency does not help them."""
     are_busy = 0 < load.concurrency <= load.running
-    has_rate = processor.spec.rate or any(socket.rate for socket in processor.spec.sockets)
-    return replace(load, waiting=min(load.waiting, 1)) if has_rate and not are_busy else load
+    if are_busy or load.waiting <= 1:
+        return load
+    delays = socket_state.find_obstacles(processor, among=socket_state.DELAYS)
+    return replace(load, waiting=1) if delays else load
 
 
 def _key(processor: Processor) -> Key:

@@ -17,7 +17,7 @@ from math import inf
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import DEAD
-from flowctl.model.states import ProcessorStatus
+from flowctl.planning import socket_state
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
@@ -142,15 +142,17 @@ class UnrunCalls:
             self._joins[index] = monotonic() + min(left, scaled(JOINS_INTERVAL)), socket
 
     def _unserved(self, model: CachedFlows, names: Collection[str]) -> list[str]:
-        """Return those of these queues that are paused, or whose processor receives no messages now."""
-        serving = {
-            (processor.network, processor.name)
-            for processor in (self._control.store.flows.processors() if names else ())
-            if processor.status is ProcessorStatus.RUNNING and not processor.closed
-        }
-        return [
-            name for name in names if name in model.paused or model.consumers[name] not in serving
-        ]
+        """Return those of these queues from which no worker receives messages now."""
+        if not names:
+            return []
+        processors = self._control.store.flows.processors()
+        by_key = {(processor.network, processor.name): processor for processor in processors}
+        unserved = []
+        for name in names:
+            processor = by_key.get(model.consumers[name])
+            if processor is None or not socket_state.takes_messages(processor, model.targets[name]):
+                unserved.append(name)
+        return unserved
 
     def _expire(self, model: CachedFlows) -> None:
         """End the first messages with `expires` in queues from which no worker takes them."""

@@ -24,7 +24,7 @@ from flowctl.model.ids import CallId, fire_call_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
-from flowctl.planning.health import should_run
+from flowctl.planning import socket_state
 from flowctl.planning.overlap import decide_overlap
 from flowctl.planning.schedule import (
     AT_ONCE,
@@ -196,7 +196,7 @@ class Cron:
                 continue
             known[name] = watched
             owner = processors.get((socket.network, socket.processor))
-            if owner is not None and should_run(owner) and not socket.paused:
+            if owner is not None and socket_state.should_run(owner, socket.name):
                 served.add(name)
         active = {name: known[name] for name in served if not known[name].schedule.paused}
         self._known, self._active, self._sockets, self._served = known, active, sockets, served

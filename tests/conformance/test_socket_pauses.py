@@ -125,5 +125,6 @@ def test_its_queue_and_its_schedule_name_the_pause(control: Control) -> None:
     (row,) = schedules.list_schedules(control)
     assert row.next is None
     assert (
-        row.outlook == "tasks.charge is not called while it is paused; flowctl resume tasks.charge"
+        row.outlook
+        == "tasks.charge is not called while it is paused; flowctl resume shop/tasks.charge"
     )

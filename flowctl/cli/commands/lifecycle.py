@@ -23,7 +23,7 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
-from flowctl.model.states import Desired
+from flowctl.planning import socket_state
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.kinds import address, is_kind, kind_of
 from flowctl.render.basics.table import builtin
@@ -56,7 +56,7 @@ def _state(_found: Processor, now: str) -> str:
 
 def _restart_message(found: Processor, now: str) -> str:
     commit = f" with commit {found.spec.source.commit[:12]}" if found.spec.source.commit else ""
-    return f"{found.name} is restarting{commit}" if _serves(found) else now
+    return f"{found.name} is restarting{commit}" if _keeps_workers(found) else now
 
 
 def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Typer:
@@ -163,7 +163,7 @@ def scale(
 
     def describe_result(found: Processor, now: str) -> str:
         message = f"{found.name} scaled to concurrency {found.spec.concurrency}"
-        return message if _serves(found) else f"{message}; {now}"
+        return message if _keeps_workers(found) else f"{message}; {now}"
 
     _act(ctx, list(targets), "scale", describe_result, wait=wait, timeout=timeout, amounts=targets)
 
@@ -208,8 +208,8 @@ def _amount(text: str) -> tuple[str, str]:
     return _bare(name), amount
 
 
-def _serves(found: Processor) -> bool:
-    return found.spec.enabled and found.requested_status is not Desired.STOPPED
+def _keeps_workers(processor: Processor) -> bool:
+    return not socket_state.find_obstacles(processor, among=socket_state.STOPS)
 
 
 def _act(

@@ -79,6 +79,10 @@ class RateScope(StrEnum):
     WORKER = "worker"  # each worker separately
 
 
+_RATE_UNITS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+"""The seconds of the intervals that have a short form, as in `10/m`."""
+
+
 class Rate(Struct, frozen=True, kw_only=True):
     """A rate limit."""
 
@@ -88,6 +92,18 @@ class Rate(Struct, frozen=True, kw_only=True):
         RateScope,
         RecipeKey("Limit all workers together (processor) or each separately (worker)."),
     ] = RateScope.PROCESSOR
+
+    @property
+    def text(self) -> str:
+        """The limit in words.
+
+        >>> Rate(calls=10, per=60).text, Rate(calls=5, per=7).text
+        ('10/m', '5 calls in 7 s')
+        """
+        for unit, seconds in _RATE_UNITS.items():
+            if seconds == self.per:
+                return f"{self.calls:.15g}/{unit}"
+        return f"{self.calls:g} calls in {self.per:g} s"
 
 
 class Canary(Struct, frozen=True, kw_only=True):

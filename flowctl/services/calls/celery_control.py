@@ -15,7 +15,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.ids import CallId
-from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired
+from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus
+from flowctl.planning import socket_state
 from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import OTHER_TASKS, call_id_of, name_of, own_call_id, task_id_of
 from flowctl.services.control import Control
@@ -125,7 +126,7 @@ def _queues(node: _Node) -> list[dict[str, str]]:
         processor.name
         for processor in node.control.store.flows.processors(node.deployment.network)
         if processor.name == node.deployment.processor
-        or (processor.spec.scale and processor.requested_status is Desired.RUNNING)
+        or (processor.spec.scale and socket_state.should_run(processor))
     ]
     return [{"name": name, "routing_key": name} for name in names]
 

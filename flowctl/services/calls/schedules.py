@@ -12,10 +12,10 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
-from flowctl.model.states import Desired
 from flowctl.model.summaries import ScheduleRow
+from flowctl.planning import socket_state
 from flowctl.planning.schedule import due_text, next_due
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
@@ -26,31 +26,36 @@ from flowctl.services.object_names import scope
 def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
     """Return the schedules with their last and next calls."""
     flows, chosen = control.store.flows, scope(control, network)
-    firing = {
-        (processor.network, processor.name)
-        for processor in flows.processors(chosen)
-        if processor.spec.enabled and processor.requested_status is Desired.RUNNING
-    }
+    processors = {(item.network, item.name): item for item in flows.processors(chosen)}
     return [
-        _row(control, socket, schedule, (socket.network, socket.processor) in firing)
+        _row(control, processor, socket, schedule)
         for socket in flows.sockets(chosen)
         if (schedule := socket.spec.schedule) is not None
+        if (processor := processors.get((socket.network, socket.processor))) is not None
     ]
 
 
-def _row(control: Control, socket: Socket, schedule: Schedule, goes_on: bool) -> ScheduleRow:
+def _row(control: Control, processor: Processor, socket: Socket, schedule: Schedule) -> ScheduleRow:
     now, last = control.clock.now(), control.store.scheduling.last_fire(socket.queue)
     anchor = max(last, socket.timed_at) if last else socket.timed_at
-    goes_on = goes_on and not socket.paused
-    fires = goes_on and not schedule.paused
+    suspension = _describe_suspension(processor, socket.name)
+    fires = not (suspension or schedule.paused)
     due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
     if fires and due is None:
         due = next_due(schedule, anchor)  # its last time has passed, but was not processed
     is_overdue = due is not None and due <= now
     ran = control.store.scheduling.last_fire(socket.queue, called=True)
-    return ScheduleRow(
-        socket.name, socket.network, schedule, ran, due, goes_on, is_overdue, socket.paused
-    )
+    return ScheduleRow(socket.name, socket.network, schedule, ran, due, suspension, is_overdue)
+
+
+def _describe_suspension(processor: Processor, socket: str) -> str:
+    """Return why no schedule calls a socket now; empty if one may."""
+    obstacle = socket_state.main_obstacle(processor, socket, among=socket_state.SUSPENSIONS)
+    if obstacle is None:
+        return ""
+    if obstacle.traits.is_in_status:
+        return f"{socket} is not called: processor {processor.name} is not running"
+    return f"{socket} is not called while it is {obstacle.label}; {obstacle.finding.remedy}"
 
 
 def put(

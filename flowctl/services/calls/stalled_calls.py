@@ -11,8 +11,8 @@ from contextlib import suppress
 from flowctl.errors import NotFound, Refused
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, ProcessorStatus
+from flowctl.planning import socket_state
 from flowctl.planning.blocked import is_freeing_room
-from flowctl.planning.health import should_run
 from flowctl.services import waiting
 from flowctl.services.calls import queued
 from flowctl.services.cluster import health
@@ -70,6 +70,6 @@ class StallWatch:
             processor
             for processor in health.with_live_status(self._control, "")
             if processor.status in statuses
-            and should_run(processor)
+            and socket_state.should_run(processor)
             and not processor.running_concurrency
         ]

@@ -14,7 +14,7 @@ from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import HALTED, DeploymentStatus, Desired, ProcessorStatus, WorkerStatus
-from flowctl.planning import blocked, findings
+from flowctl.planning import blocked, findings, socket_state
 from flowctl.planning.health import health as judge
 from flowctl.planning.health import progress
 from flowctl.services import waiting
@@ -257,7 +257,8 @@ def with_consumer(
         )
     found = live(control, control.store.flows.processor(name, network))
     desired = check_desired(found)
-    if found.closed or desired.done or found.status is ProcessorStatus.ERROR:
+    is_held = bool(socket_state.find_obstacles(found, among=socket_state.BESIDE_STATUS))
+    if is_held or desired.done or found.status is ProcessorStatus.ERROR:
         return _blocked_state(findings.about(found, text, f"flowctl why {name}"), state)
     both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
     return _find_blocked(control, [(found, both)]) or state
@@ -311,16 +312,15 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
     """Return why the calls of a processor, or of `processor.socket`, are not executed now; empty if they are."""
     try:
         found = control.store.flows.processor(name.partition(".")[0], network)
-        if name in found.paused_sockets:
-            return findings.paused_socket(found, name).text
+        if request := socket_state.main_obstacle(found, name, among=socket_state.BESIDE_STATUS):
+            return request.finding.text
         found = live(control, found)
     except StateDenied:  # callers do not see workers
         return ""
-    if gate := findings.closed_gate(found):
-        return gate.text
     standing = check_desired(found)
-    is_resting = standing.done and found.spec.scale is not None
-    if (found.running_concurrency and found.status is ProcessorStatus.RUNNING) or is_resting:
+    is_serving = found.running_concurrency and socket_state.takes_messages(found, name)
+    starts_on_demand = found.spec.scale is not None and not socket_state.is_held(found, name)
+    if is_serving or (standing.done and starts_on_demand):
         return ""
     return _add_missing_daemon(control, standing).sentence
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.queues.queues import specs_of
 
@@ -33,8 +34,10 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     """The priorities that have a separate queue, by queue."""
     expiring: tuple[str, ...] = ()
     """The queues to which messages with `expires` were sent."""
-    paused: dict[str, str] = {}
-    """The queues that lead to paused sockets, each with the name of the socket."""
+    targets: dict[str, str] = {}
+    """The socket that each queue of `consumers` leads to, as `processor.socket`."""
+    held: frozenset[str] = frozenset()
+    """The queues whose messages a user keeps waiting, for example by a pause."""
 
 
 class FlowCache:
@@ -68,7 +71,9 @@ class FlowCache:
         flows = self._store.flows
         processors, sockets, plugs = flows.processors(), flows.sockets(), flows.plugs()
         consumers = {socket.queue: (socket.network, socket.processor) for socket in sockets}
+        targets = {socket.queue: socket.name for socket in sockets}
         for plug in with_queue(plugs):
+            targets[plug.queue] = plug.spec.target
             consumers[plug.queue] = (plug.network, plug.spec.target.partition(".")[0])
         dead = {dead_queue(socket.queue): consumers[socket.queue] for socket in sockets}
         return CachedFlows(
@@ -81,12 +86,19 @@ class FlowCache:
             queues=tuple(specs_of(sockets, plugs)),
             priorities=self._store.queue_traits.priorities(),
             expiring=tuple(self._store.queue_traits.expiring()),
-            paused=_paused_queues(sockets, plugs),
+            targets=targets,
+            held=_held_queues(processors, consumers, targets),
         )
 
 
-def _paused_queues(sockets: Sequence[Socket], plugs: Sequence[Plug]) -> dict[str, str]:
-    paused = [socket for socket in sockets if socket.paused]
-    places = {(socket.network, socket.name) for socket in paused}
-    inbound = (plug for plug in with_queue(plugs) if (plug.network, plug.spec.target) in places)
-    return {own.queue: own.name for own in paused} | {own.queue: own.spec.target for own in inbound}
+def _held_queues(
+    processors: Sequence[Processor],
+    consumers: Mapping[str, tuple[str, str]],
+    targets: Mapping[str, str],
+) -> frozenset[str]:
+    by_key = {(processor.network, processor.name): processor for processor in processors}
+    return frozenset(
+        queue
+        for queue, key in consumers.items()
+        if key in by_key and socket_state.is_held(by_key[key], targets[queue])
+    )

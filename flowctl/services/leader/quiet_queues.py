@@ -68,7 +68,7 @@ class QuietQueues:
         Raises:
             BrokerUnavailable: from `read_depths`; the next measurement includes all queues.
         """
-        beats, owners = _beats_without_calls(fleet), model.owners
+        beats, owners = _beats_without_calls(model, fleet), model.owners
         unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
         if fleet.revision != self._revision:  # a running worker may have stopped consuming
             unchanged -= awake(fleet.workers)
@@ -103,12 +103,12 @@ def awake(workers: Iterable[Worker]) -> set[Key]:
     return {(worker.network, worker.processor) for worker in workers if not is_idle(worker)}
 
 
-def _beats_without_calls(fleet: Fleet) -> Beats:
+def _beats_without_calls(model: CachedFlows, fleet: Fleet) -> Beats:
     running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
     others = {(item.network, item.processor) for item in fleet.workers if not _is_free(item)}
     delaying = {(item.network, item.name) for item in fleet.processors if _delays_calls(item)}
     others |= delaying & awake(fleet.workers)
-    others |= {(item.network, item.name) for item in fleet.processors if item.closed}
+    others |= {model.consumers[queue] for queue in model.held}
     beats: Beats = defaultdict(list)
     for worker in fleet.workers:
         if (key := (worker.network, worker.processor)) not in others and worker.agent in running:

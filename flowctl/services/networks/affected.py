@@ -10,8 +10,9 @@ from flowctl.errors import BrokerUnavailable, Conflict, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue, socket_queue
-from flowctl.model.states import CallStatus, Desired
+from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
+from flowctl.planning import socket_state
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
@@ -44,14 +45,18 @@ def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each socket that moves out of a processor that is paused or stopped."""
     if not (moved := moves(changes)):
         return
-    states = {
-        item.name: item.requested_status for item in control.store.flows.processors(changes.network)
+    suspensions = {
+        processor.name: socket_state.main_obstacle(processor, among=socket_state.SUSPENSIONS)
+        for processor in control.store.flows.processors(changes.network)
     }
     for old, new in moved.items():
         source, target = old.partition(".")[0], new.partition(".")[0]
-        is_halted = states.get(source) in (Desired.PAUSED, Desired.STOPPED)
-        if is_halted and states.get(target, Desired.RUNNING) is Desired.RUNNING:
-            yield f"{source} is {states[source]}, but {target} is not: the waiting calls of {old} will run there"
+        suspension = suspensions.get(source)
+        if suspension and not suspensions.get(target):
+            yield (
+                f"{source} is {suspension.label}, but {target} is not:"
+                f" the waiting calls of {old} will run there"
+            )
 
 
 def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) -> Iterator[str]:

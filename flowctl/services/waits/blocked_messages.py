@@ -11,35 +11,13 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.naming import DEAD, with_queue
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings
-from flowctl.recipe.syntax.units import rate_text
+from flowctl.planning import findings, socket_state
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog, queues
 from flowctl.services.queues.orphaned_queues import LEFT
 
 _ORPHAN = "its socket or plug was removed"
-
-
-def rate_limit(processor: Processor, socket: str = "") -> Finding | None:
-    """Return the rate limit that delays the calls of a socket, or of any socket of a processor, if there is one."""
-    rates = {f"{processor.name}.{own.name}": own.rate for own in processor.spec.sockets if own.rate}
-    name = socket if socket in rates else processor.name
-    if not (socket or processor.spec.rate):
-        name = next(iter(rates), name)
-    rate = rates.get(name, processor.spec.rate)
-    if rate is None:
-        return None
-    allowed = rate_text(rate.calls, rate.per) or f"{rate.calls:g} calls in {rate.per:g} s"
-    text = f"the rate limit of {name} allows {allowed}"
-    return findings.about(processor, text, "raise `rate` in its recipe and apply it")
-
-
-def obstacle(processor: Processor, socket: str = "") -> Finding | None:
-    """Return the main reason why a processor leaves messages in its queues, if there is one."""
-    if socket in processor.paused_sockets:
-        return findings.paused_socket(processor, socket)
-    return next(iter(findings.of_processor(processor)), None) or rate_limit(processor, socket)
 
 
 def explain_queues(
@@ -64,10 +42,7 @@ def explain_queues(
     by_queue = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
     busy = _fully_busy(control, network, known) if is_unread else set()
-    return [
-        replace(row, reason=_reason(row, readers.get(row.name), by_queue.get(row.name), busy))
-        for row in rows
-    ]
+    return [_explain(row, readers.get(row.name), by_queue.get(row.name), busy) for row in rows]
 
 
 def _fully_busy(
@@ -116,20 +91,24 @@ def _reader(end: Socket | Plug) -> str:
     return end.processor if isinstance(end, Socket) else end.spec.target.partition(".")[0]
 
 
-def _reason(
+def _explain(
     row: QueueRow, reader: Processor | None, end: Socket | Plug | None, busy: set[tuple[str, str]]
-) -> str:
+) -> QueueRow:
     if not row.ready or row.role in ("dead", "trash"):
-        return ""
+        return replace(row, reason="")
     if reader is None or end is None:
-        return _ORPHAN
+        return replace(row, reason=_ORPHAN)
     limit = end.spec.queue.max_length
     full = (
         f"the queue is full ({limit:,} messages): senders wait"
         if limit and row.ready >= limit
         else ""
     )
-    cause = obstacle(reader, end.name if isinstance(end, Socket) else end.spec.target)
+    socket = end.name if isinstance(end, Socket) else end.spec.target
+    obstacle = socket_state.main_obstacle(reader, socket)
     unread = findings.ALL_BUSY if (reader.network, reader.name) in busy else findings.NO_CONSUMER
-    why = cause.text if cause else "" if row.consumers else unread
-    return "; ".join(filter(None, (why, full)))
+    why = "" if row.consumers else unread
+    if obstacle:
+        why = obstacle.finding.text
+    is_paused = obstacle is not None and obstacle.reason in socket_state.PAUSES
+    return replace(row, reason="; ".join(filter(None, (why, full))), is_paused=is_paused)

@@ -28,8 +28,8 @@ from flowctl.model.calls.waits import (
 )
 from flowctl.model.networks.flow import JoinMode, Plug, Socket
 from flowctl.model.networks.naming import with_queue
-from flowctl.model.states import CallStatus, Desired
-from flowctl.planning.findings import PAUSED
+from flowctl.model.states import CallStatus
+from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets as socket_records
 from flowctl.services.object_names import scope
@@ -60,10 +60,8 @@ def pause_of(control: Control, queue: str) -> str:
     network, _, socket = queue.partition(".")
     with suppress(NotFound, StateDenied):
         processor = control.store.flows.processor(socket.partition(".")[0], network)
-        if socket in processor.paused_sockets:
-            return f"{socket} {PAUSED}"
-        if processor.requested_status is Desired.PAUSED:
-            return f"{processor.name} {PAUSED}"
+        if pause := socket_state.main_obstacle(processor, socket, among=socket_state.PAUSES):
+            return pause.finding.text
     return ""
 
 

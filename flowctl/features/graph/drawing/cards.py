@@ -94,8 +94,8 @@ def _can_run(numbers: ProcessorLive) -> bool:
 
 def _processor_state(numbers: ProcessorLive) -> Fact:
     running, desired = numbers.running, numbers.desired
-    if numbers.closed and numbers.status != "error":
-        return Fact("‖", ("gate closed", "closed"), Role.WARN)
+    if numbers.hold_labels and numbers.status != "error":
+        return Fact("‖", numbers.hold_labels, Role.WARN)
     if numbers.status in _STATES:
         return _STATES[numbers.status]
     if running is None:

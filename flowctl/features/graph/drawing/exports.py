@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
-from flowctl.features.monitoring.rules.live import Overlay
+from flowctl.features.monitoring.rules.live import Overlay, ProcessorLive
 from flowctl.model.synonyms import by_stored_name
 from flowctl.text.formatting import printable
 
@@ -99,10 +99,16 @@ def document(graph: Graph, overlay: Overlay | None = None) -> dict[str, Any]:
     if overlay is not None:
         for vertex in vertices:
             numbers = overlay.of(vertex["name"])
-            vertex["live"] = by_stored_name(numbers) if numbers else None
+            vertex["live"] = _card(numbers) if numbers else None
         for edge in edges:
             edge["live"] = _plug(overlay, edge["name"])
     return {"name": graph.name, "vertices": vertices, "edges": edges}
+
+
+def _card(numbers: ProcessorLive) -> dict[str, Any]:
+    values = by_stored_name(numbers)
+    del values["hold_labels"]  # only for drawing; `finding` has the reason
+    return values
 
 
 def _plug(overlay: Overlay, name: str) -> dict[str, Any] | None:

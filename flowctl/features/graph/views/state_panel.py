@@ -17,6 +17,7 @@ from flowctl.features.monitoring.services.flow_graphs import SPAN, Reading
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Side, Sides
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.flow import (
     Plug,
@@ -29,9 +30,8 @@ from flowctl.model.networks.flow import (
     on_failure_text,
     schedule_text,
 )
-from flowctl.model.states import Desired
 from flowctl.model.summaries import Activity, Trend
-from flowctl.planning import findings
+from flowctl.planning import socket_state
 from flowctl.render.basics.boxes import beside, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
@@ -54,6 +54,13 @@ class Note(NamedTuple):
     tone: Tone
     advice: str = ""
     keys: Sequence[tuple[str, str]] = ()
+
+
+def _obstacle_note(
+    sign: str, finding: Finding, tone: Tone, keys: Sequence[tuple[str, str]] = ()
+) -> Note:
+    """Return the note for a finding; keys replace its remedy."""
+    return Note(sign, finding.text, tone, "" if keys else finding.remedy, keys)
 
 
 @dataclass(frozen=True)
@@ -131,22 +138,23 @@ class Selected:
         return Note("◌", text, Tone.WAITING, "", [(view, "list them")])
 
     def _obstacles(self, processor: Processor) -> Iterator[Note]:
-        for name in processor.paused_sockets:
+        for name, held in socket_state.held_sockets(processor).items():
             if self.target.name in (name, processor.name):
-                finding = findings.paused_socket(processor, name)
-                keys = self._keys(("socket.resume", "resume")) if self.target.name == name else []
-                yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
-        for finding in findings.of_processor(processor)[:1]:
-            if finding.is_failure:
-                keys = self._keys(("look.logs", "logs"), ("look.edit", "edit"))
-                yield Note("✗", finding.text, Tone.BAD, "" if keys else finding.remedy, keys)
-            elif processor.requested_status is not Desired.RUNNING:
-                keys = self._processor_keys(
-                    "processor.resume", "resume", f"resume {processor.name}"
-                )
-                yield Note("‖", finding.text, Tone.WARN, "" if keys else finding.remedy, keys)
-            else:
-                yield Note("○", finding.text, Tone.WARN, finding.remedy)
+                has_key = self.target.name == name and held.traits.ends_on_resume
+                keys = self._keys(("socket.resume", "resume")) if has_key else []
+                yield _obstacle_note("‖", held.finding, Tone.WARN, keys)
+        obstacle = socket_state.main_obstacle(processor, among=socket_state.BLOCKS)
+        if obstacle is None:
+            return
+        if obstacle.finding.is_failure:
+            keys = self._keys(("look.logs", "logs"), ("look.edit", "edit"))
+            yield _obstacle_note("✗", obstacle.finding, Tone.BAD, keys)
+        elif obstacle.traits.ends_on_resume:
+            keys = self._processor_keys("processor.resume", "resume", f"resume {processor.name}")
+            yield _obstacle_note("‖", obstacle.finding, Tone.WARN, keys)
+        else:
+            sign = "‖" if obstacle.reason in socket_state.SUSPENSIONS else "○"
+            yield _obstacle_note(sign, obstacle.finding, Tone.WARN)
 
     def _failures(self, numbers: ProcessorLive) -> Iterator[Note]:
         if numbers.dead_letters:

@@ -34,14 +34,12 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning import extension_findings, findings, rollout_reports
-from flowctl.planning.health import should_run
+from flowctl.planning import extension_findings, findings, rollout_reports, socket_state
 from flowctl.planning.rates import DepthHistory, seconds_until_full
 from flowctl.planning.schedule import next_due
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows
 from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
-from flowctl.services.waits import blocked_messages
 
 log = logging.getLogger(__name__)
 
@@ -137,8 +135,8 @@ class AlertMonitor:
         """Return the text of the finding, or the cause, that belongs to each reading."""
         found: dict[Subject, Finding | None] = {BLOCKED: seen.blocked, **queue_findings(seen)}
         for processor in seen.fleet.processors:
-            state = findings.undesired_state(processor)
-            found["processor", processor.network, processor.name, "running"] = state
+            if fault := socket_state.main_obstacle(processor, among=socket_state.FAULTS):
+                found["processor", processor.network, processor.name, "running"] = fault.finding
         for failure, _ in failures:
             found["processor", failure.network, failure.processor, "failures"] = failure
         for agent in seen.fleet.agents:
@@ -201,15 +199,13 @@ class AlertMonitor:
     def _schedules(
         self, model: CachedFlows, processors: Iterable[Processor], now: datetime
     ) -> Readings:
-        firing = {
-            (processor.network, processor.name) for processor in processors if should_run(processor)
-        }
+        by_key = {(processor.network, processor.name): processor for processor in processors}
         due = [
             socket
             for socket in model.sockets
-            if socket.spec.schedule
-            and not (socket.spec.schedule.paused or socket.paused)
-            and (socket.network, socket.processor) in firing
+            if socket.spec.schedule and not socket.spec.schedule.paused
+            if (processor := by_key.get((socket.network, socket.processor)))
+            if socket_state.should_run(processor, socket.name)
         ]
         fires = self._control.store.scheduling.last_fires() if due else {}
         return {
@@ -265,7 +261,8 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
         if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:
-            cause = blocked_messages.obstacle(processors[owner], seen.model.paused.get(queue, ""))
+            obstacle = socket_state.main_obstacle(processors[owner], seen.model.targets[queue])
+            cause = obstacle.finding if obstacle else None
             found |= {("queue", network, queue, key): cause for key in METRICS["queue"]}
         else:
             letters = findings.dead_letters(queue, owner[1], depth.total)
@@ -279,7 +276,7 @@ def processor_readings(
     """Return the missing concurrency and the failures of processors."""
     found: Readings = {}
     for processor in processors:
-        if should_run(processor) and processor.spec.concurrency:
+        if processor.spec.concurrency and socket_state.should_run(processor):
             found["processor", processor.network, processor.name, "running"] = float(
                 processor.running_concurrency
             )

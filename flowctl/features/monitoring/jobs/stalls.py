@@ -33,7 +33,7 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
-from flowctl.planning import findings
+from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.leader.snapshot import Snapshot
 from flowctl.services.waits import waits
@@ -120,10 +120,10 @@ class StallMeter:
         for processor in seen.fleet.processors:
             key = _key(processor)
             has_calls = bool(long_calls(workers[key]))
-            if not (has_calls or depths[key]) or any(findings.requests(processor)):
+            if not (has_calls or depths[key]) or socket_state.is_held(processor):
                 continue
-            cannot_run = not processor.running_concurrency and findings.undesired_state(processor)
-            if cannot_run and not has_calls:
+            faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
+            if faults and not processor.running_concurrency and not has_calls:
                 continue  # its state is the problem, and has another alert
             has_held = any(depth.held for depth in depths[key])
             held = self._held_calls(seen, key) if has_held else Counter()
@@ -141,7 +141,7 @@ class StallMeter:
             socket
             for socket in seen.model.sockets
             if (socket.network, socket.processor) == key and socket.spec.has_partitions
-            if not socket.paused
+            if socket.queue not in seen.model.held
         ]
         held: Counter[str] = Counter()
         for wait in waits.of_sockets(self._control, sockets, (), groups=0):
@@ -207,10 +207,9 @@ def _queue_stalls(
         key = seen.model.consumers.get(queue)
         if key is None or key not in processors:
             return None
-        targets = (plug.spec.target for plug in seen.model.plugs if plug.queue == queue)
         return QueueConsumer(
             processor=processors[key],
-            socket=next(targets, queue.partition(".")[2]),
+            socket=seen.model.targets[queue],
             workers=workers[key],
             is_stalled=key in stalled,
         )
@@ -248,9 +247,9 @@ def _reporting_workers(seen: Snapshot) -> defaultdict[Key, list[Worker]]:
 
 
 def _depths(seen: Snapshot) -> defaultdict[Key, list[Depth]]:
-    """Return the depths of the queues of each processor that are neither empty nor paused."""
+    """Return the depths of the queues of each processor that are neither empty nor held by a user."""
     found: defaultdict[Key, list[Depth]] = defaultdict(list)
     for queue, depth in seen.depths.items():
-        if depth.total and queue in seen.model.consumers and queue not in seen.model.paused:
+        if depth.total and queue in seen.model.consumers and queue not in seen.model.held:
             found[seen.model.consumers[queue]].append(depth)
     return found

@@ -78,8 +78,10 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Why it accepts no calls, or fewer than it should; empty if there is no such finding."""
     closed: bool = False
     """Whether it is a closed gate."""
+    hold_labels: tuple[str, ...] = ()
+    """The words for a request that holds its calls although its processor runs, the longest first."""
     paused_sockets: int = 0
-    """For a processor, the number of its sockets that are paused."""
+    """For a processor, the number of its sockets that a user holds back."""
     rate: float | None = None
     """Ended calls per second; None if calls are not recorded."""
     seconds: float | None = None

@@ -19,7 +19,7 @@ from flowctl.features.monitoring.rules.stalls import (
 )
 from flowctl.model.cluster.fleet import QueueWait, Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.planning import findings
+from flowctl.planning import findings, socket_state
 from flowctl.text.formatting import age, first_of
 
 
@@ -41,11 +41,9 @@ def find_stall(
     processor: Processor, workers: Sequence[Worker], consumer_of: ConsumerOf, now: datetime
 ) -> Stall | None:
     """Return the oldest wait of a processor that will not end by itself; its text ends with the remedy."""
-    if any(findings.requests(processor)):
-        return None
     for wait in _waits(workers):
-        is_paused = wait.sockets and set(wait.sockets) <= set(processor.paused_sockets)
-        if not is_paused and (cause := _cause([wait], consumer_of, now)):
+        is_held = all(socket_state.is_held(processor, socket) for socket in wait.sockets or [""])
+        if not is_held and (cause := _cause([wait], consumer_of, now)):
             senders = f"outputs of {first_of(wait.sockets)}" if wait.sockets else "outputs"
             text = (
                 f"{processor.network}/{processor.name} is stalled: {senders} have waited"
@@ -78,11 +76,9 @@ def _cause(chain: Sequence[QueueWait], consumer_of: ConsumerOf, now: datetime) -
 def _obstacle(consumer: QueueConsumer, seconds: float) -> str:
     processor = consumer.processor
     name = f"{processor.network}/{processor.name}"
-    requests = list(findings.requests(processor))
-    if consumer.socket in processor.paused_sockets:
-        requests.append(findings.paused_socket(processor, consumer.socket))
-    if requests:
-        return f"{requests[0].text}; {requests[0].remedy}"
+    request = socket_state.main_obstacle(processor, consumer.socket, among=socket_state.REQUESTS)
+    if request:
+        return request.finding.sentence
     if consumer.is_stalled:
         return f"its consumer {name} is stalled; flowctl why {name}"
     has_executors = processor.running_concurrency or long_calls(consumer.workers)

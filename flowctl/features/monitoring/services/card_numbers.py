@@ -27,8 +27,8 @@ from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
-from flowctl.planning import rollout_reports
-from flowctl.planning.findings import BRIEF_JOIN, PAUSED, silent_agent
+from flowctl.planning import rollout_reports, socket_state
+from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.queues import stored_calls
@@ -79,20 +79,25 @@ class CardMeter:
         meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
         overlay = _overlay(meter, reading, stored, _sides(control, topology))
-        return replace(reading, overlay=_with_pauses(overlay, topology))
+        return replace(reading, overlay=_with_held_sockets(overlay, topology))
 
 
-def _with_pauses(overlay: Overlay, topology: Topology) -> Overlay:
+def _with_held_sockets(overlay: Overlay, topology: Topology) -> Overlay:
     """Return numbers in which each socket has its own pause, instead of those of its processor."""
     sockets = dict(overlay.sockets)
-    for socket in topology.sockets:
-        if sockets[socket.name].paused_sockets:
-            sockets[socket.name] = structs.replace(sockets[socket.name], paused_sockets=0)
-        if socket.paused:
-            sockets[socket.name] = structs.replace(
-                sockets[socket.name], status="paused", finding=f"{socket.name} {PAUSED}",
-                utilisation=None, limiting="",
-            )  # fmt: skip
+    for name, numbers in overlay.sockets.items():
+        if numbers.paused_sockets:
+            sockets[name] = structs.replace(numbers, paused_sockets=0)
+    for processor in topology.processors:
+        for name, obstacle in socket_state.held_sockets(processor).items():
+            sockets[name] = structs.replace(
+                sockets[name],
+                status=obstacle.label,
+                hold_labels=sockets[name].hold_labels or obstacle.traits.labels,
+                finding=obstacle.finding.text,
+                utilisation=None,
+                limiting="",
+            )
     return structs.replace(overlay, sockets=sockets)
 
 

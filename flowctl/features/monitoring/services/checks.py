@@ -27,7 +27,7 @@ from flowctl.model.networks.schedule import Catchup
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, rollout_reports
+from flowctl.planning import findings, rollout_reports, socket_state
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -136,12 +136,18 @@ def _extensions(seen: Observation) -> Iterator[Finding]:
 
 
 def _processors(seen: Observation) -> Iterator[Finding]:
+    """Yield the faults of processors, and then the requests that their statuses do not show."""
     for processor in seen.processors:
-        if state := findings.in_error(processor) or findings.undesired_state(processor):
-            yield state
-    yield from filter(None, map(findings.closed_gate, seen.processors))
+        if fault := socket_state.main_obstacle(processor, among=socket_state.FAULTS):
+            yield fault.finding
+        elif error := findings.in_error(processor):
+            yield error  # its previous version serves all calls
     for processor in seen.processors:
-        yield from findings.paused_sockets(processor)
+        for request in socket_state.find_obstacles(processor, among=socket_state.BESIDE_STATUS):
+            yield request.finding
+    for processor in seen.processors:
+        for request in socket_state.held_sockets(processor).values():
+            yield request.finding
 
 
 def _progress(seen: Observation) -> Iterator[Finding]:

@@ -36,8 +36,8 @@ from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Plug, Processor, Socket, Topology, Track
 from flowctl.model.networks.limits import RateScope
 from flowctl.model.networks.naming import nearest
-from flowctl.model.states import CallStatus, Desired
-from flowctl.planning import findings, rates
+from flowctl.model.states import CallStatus
+from flowctl.planning import rates, socket_state
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
@@ -327,11 +327,17 @@ class FlowMeter:
         seconds = (self.now - at).total_seconds()
         return 0.0 if depth is None else rates.growth_rate(earlier, depth, seconds)
 
+    @cached_property
+    def _held_sockets(self) -> set[str]:
+        """The sockets that a user holds back apart from their processors."""
+        processors = self.topology.processors
+        return {name for processor in processors for name in socket_state.held_sockets(processor)}
+
     def _stage(self, processor: Processor, plugs: Mapping[str, PlugLive]) -> ProcessorLoad:
         name = processor.name
-        paused = processor.paused_sockets  # no concurrency would shorten their queues
-        entries = [socket for socket in self._entries.get(name, ()) if not socket.paused]
-        carried = [plug for plug in self._inbound.get(name, ()) if plug.spec.target not in paused]
+        held = self._held_sockets  # no concurrency would shorten their queues
+        entries = [socket for socket in self._entries.get(name, ()) if socket.name not in held]
+        carried = [plug for plug in self._inbound.get(name, ()) if plug.spec.target not in held]
         sent = [pace for socket in entries for pace in self._direct.get(socket.name, ())]
         direct = sum(self._change(socket.queue) for socket in entries)
         waiting = sum(self.depth(socket.queue) or 0 for socket in entries)
@@ -342,7 +348,7 @@ class FlowMeter:
             done=self._rate(self._ran.get(name, ())),
             direct=rates.arrival_rate(self._rate(sent), direct),
             depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
-            serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
+            serves=socket_state.should_run(processor),
             rate=self._allowed_rate(processor),
             is_shared=processor.spec.calls_per_executor > 1,
             has_changed=0 <= (self.now - processor.updated_at).total_seconds() < SPAN,
@@ -371,7 +377,6 @@ class FlowMeter:
         return min(1.0, sum(worker.busy for worker in mine) / capacity) if capacity else None
 
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
-        paused = {socket.name for socket in self.topology.sockets if socket.paused}
         return [
             PlugRate(
                 source=_owner(plug.spec.source),
@@ -379,12 +384,14 @@ class FlowMeter:
                 rate=plugs[plug.name].in_rate or 0.0,
             )
             for plug in self.topology.plugs
-            if plug.spec.target not in paused
+            if plug.spec.target not in self._held_sockets
         ]
 
     def _processor(
         self, processor: Processor, stage: ProcessorLoad, limit: Limit | None
     ) -> ProcessorLive:
+        obstacle = socket_state.main_obstacle(processor, among=socket_state.BLOCKS)
+        hold = socket_state.main_obstacle(processor, among=socket_state.BESIDE_STATUS)
         numbers = ProcessorLive(
             desired=target_concurrency(processor),
             running=processor.running_concurrency,
@@ -392,9 +399,10 @@ class FlowMeter:
             status=str(processor.status),
             limiting=limit.reason if limit and limit.processor == processor.name else "",
             lock=processor.lock.sentence if processor.lock else "",
-            finding=next((finding.text for finding in findings.of_processor(processor)), ""),
+            finding=obstacle.finding.text if obstacle else "",
             closed=bool(processor.closed),
-            paused_sockets=len(processor.paused_sockets),
+            hold_labels=hold.traits.labels if hold else (),
+            paused_sockets=len(socket_state.held_sockets(processor)),
             rate_limit=stage.rate,
             is_rate_limited=is_rated(stage) and stage.serves,
         )

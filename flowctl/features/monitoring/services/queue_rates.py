@@ -69,6 +69,7 @@ def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
         return QueueRates(
             row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
             reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+            is_paused=row.is_paused,
         )  # fmt: skip
     return QueueRates(
         row.name, row.network, row.role, row.owner, row.ready, row.unacked, row.consumers,
@@ -76,4 +77,5 @@ def _level(row: QueueRow, live: PlugLive | None) -> QueueRates:
         trend=str(live.trend if live.in_rate is not None and live.depth else Trend.STEADY),
         seconds=(live.fills_in or live.drains_in) if live.depth else None, limit=live.limit,
         reason=row.reason, target=row.target, delayed=row.delayed, held_calls=row.held_calls,
+        is_paused=row.is_paused,
     )  # fmt: skip

@@ -125,9 +125,10 @@ def _is_failing(control: Control, socket: Socket, numbers: ProcessorLive, recent
 
 def _verdict(numbers: ProcessorLive, is_failing: bool) -> str:
     """Return the verdict on a task, or the status of its processor if that does not run."""
+    if numbers.hold_labels:
+        return numbers.hold_labels[-1]
     is_halted = not numbers.running or numbers.status in (SILENT, STALLED, "error", "paused")
     verdicts = (
-        ("closed", numbers.closed),
         (numbers.status, is_halted),
         ("limited", numbers.is_rate_limited),
         (_BOTTLENECK, numbers.limiting),

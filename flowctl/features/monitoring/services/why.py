@@ -18,13 +18,13 @@ from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
-from flowctl.planning import findings
+from flowctl.planning import findings, socket_state
 from flowctl.planning.extension_findings import EXTENSIONS
 from flowctl.planning.health import progress
 from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files
-from flowctl.services.waits import blocked_messages, waits
+from flowctl.services.waits import waits
 from flowctl.text.formatting import first_of, plural
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
@@ -54,9 +54,10 @@ def _explain(seen: Observation, general: Sequence[Finding], processor: Processor
     control = seen.control
     own = [finding for finding in general if finding.processor == processor.name]
     stall = [finding for finding in own if finding.check == findings.PROGRESS]
+    requests = socket_state.find_obstacles(processor, among=socket_state.REQUESTS)
+    requests += socket_state.held_sockets(processor).values()
     found = [
-        *findings.requests(processor),
-        *findings.paused_sockets(processor),
+        *(request.finding for request in requests),
         *_causes(seen, general, processor),
         *stall,
         *_ending(control, processor),
@@ -79,17 +80,16 @@ def _causes(
 ) -> Iterator[Finding]:
     """Yield the problems of servers and of its agents; of all daemons if it is not in its desired state."""
     yield from seen.servers
-    state = findings.undesired_state(processor)
+    faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
     deployments = fleet.deployments(seen.control, processor.network, processor.name)
     agents = {deployment.agent for deployment in deployments}
     for finding in general:
         is_own = finding.kind == "agent" and finding.name in agents
         is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
-        if is_own or (state and (is_of_host or finding.check in ("scheduler", "agents"))):
+        if is_own or (faults and (is_of_host or finding.check in ("scheduler", "agents"))):
             yield finding
     yield from extensions.find_problems(seen.control, seen.leader, [processor])
-    if state:
-        yield state
+    yield from (fault.finding for fault in faults)
 
 
 def _long_calls(
@@ -168,14 +168,14 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
     busy = sum(worker.busy for worker in fleet.workers(seen.control, processor.network, name))
     are_running = sum(row.unacked or 0 for row in rows) <= busy
     rows = [row for row in rows if (row.ready if are_running else row.due)]
-    limit = blocked_messages.rate_limit(processor)
-    if limit and rows:
-        yield limit
-    step = processor.spec.calls_per_executor
-    remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
+    if rows:
+        for delay in socket_state.find_obstacles(processor, among=socket_state.DELAYS):
+            yield delay.finding
+    scale_up = f"flowctl scale {name}=+{processor.spec.calls_per_executor}"
     for row in rows:
         waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
-        yield waiting if findings.PAUSED in row.reason else replace(waiting, remedy=remedy)
+        has_obstacle = socket_state.find_obstacles(processor, row.target or row.owner)
+        yield waiting if has_obstacle else replace(waiting, remedy=scale_up)
 
 
 def _earlier_failures(control: Control, processor: Processor) -> Iterator[Finding]:

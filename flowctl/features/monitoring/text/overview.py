@@ -11,7 +11,7 @@ from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.summaries import NetworkRow, Overview, QueueRates, Values
-from flowctl.planning.findings import ALL_BUSY, DEAD_LETTERS, NO_CONSUMER, PAUSED
+from flowctl.planning.findings import ALL_BUSY, DEAD_LETTERS, NO_CONSUMER
 from flowctl.render.basics import charts
 from flowctl.render.basics.lines import EMPTY, Line, Span, line
 from flowctl.render.basics.listing import elide
@@ -165,7 +165,7 @@ def _queue(queue: QueueRates) -> tuple[Span, ...]:
     rates = outlook = ""
     if not is_dead and queue.in_rate is not None and queue.out_rate is not None:
         rates = f"{count(round(queue.in_rate, 1))}/s in, {count(round(queue.out_rate, 1))}/s out"
-    if PAUSED in queue.reason:
+    if queue.is_paused:
         outlook = "paused"
     elif queue.status and not is_dead:
         outlook = ALL_BUSY if queue.reason.startswith(ALL_BUSY) else NO_CONSUMER

@@ -67,7 +67,7 @@ def test_troubles_replace_the_load_and_then_the_chart() -> None:
         ({"utilisation": 0.97}, "▲ 3 of 3 busy"),
         ({"limiting": "slow"}, "▲ bottleneck"),
         ({"status": "paused", "limiting": "stuck", "waiting": 5}, "‖ paused"),
-        ({"closed": True}, "‖ gate closed"),
+        ({"hold_labels": ("gate closed", "closed")}, "‖ gate closed"),
         ({"status": "error"}, "✗ cannot start"),
         ({"failures": 2}, "✗ 2 just failed"),
         ({"failures": 2, "dead_letters": 1}, "✗ 1 dead letter"),
