@@ -12,7 +12,7 @@ DATABASES = {"default": {
 TASKS = """
 import asyncio, os, signal, time
 from pathlib import Path
-from django.db import connection
+from django.db import connection, transaction
 from PACKAGE import task
 from PACKAGE.signals import task_finished, task_started
 
@@ -52,6 +52,12 @@ def flaky(context):
     if context.attempt == 2:
         os.kill(os.getpid(), signal.SIGKILL)
     return context.attempt
+
+@task
+def commit_and_die(file):
+    with transaction.atomic():
+        transaction.on_commit(lambda: Path(file).write_text(add.enqueue(3, 4).id))
+    os.kill(os.getpid(), signal.SIGKILL)
 
 @task
 def hold(file):
@@ -162,6 +168,8 @@ equal(value(signals_of.enqueue(failed.id)), [["RUNNING", 0], ["FAILED", 1]])
 child = add.get_result((folder / "child").read_text())
 equal((child.args, child.kwargs, value(child)), ([20], {"y": 22}, 42))
 equal(wait(unsendable.enqueue()).errors[0].exception_class, TypeError)
+equal(wait(commit_and_die.enqueue(str(folder / "committed"))).status, "FAILED")
+equal(value(add.get_result((folder / "committed").read_text())), 7)
 again = wait(flaky.enqueue())
 equal((again.return_value, again.attempts), (3, 3))
 equal([error.exception_class.__name__ for error in again.errors], ["Declined", "CallFailed"])
