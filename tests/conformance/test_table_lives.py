@@ -18,7 +18,10 @@ from peewee import BooleanField, TextField
 
 from flowctl import state
 from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.messages import PURGED, Failure
 from flowctl.model.cluster.retention import AGES, Age
+from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.records import retention
 from flowctl.state.accounts.account_rules import RULES
@@ -57,6 +60,7 @@ LONG_AGO = stores.NOON - timedelta(days=3650)
 APPLIED = {"network", "processor", "socket", "plug", "call", "result"}
 """The tables whose rows the product writes here."""
 VALUES: dict[str, Any] = {
+    "canvas.failed": True,
     "canvas_node.path": "0",
     "fire.waiting_since": None,
     "journal.shift": "null",
@@ -294,6 +298,25 @@ def test_purge_of_a_network(store: Store) -> None:
     deleted.remove("run_tag")  # its run has a timer
     assert wrong_deletions(before, after, deleted) == []
     assert_bank_is_unchanged(before, after)
+
+
+def test_a_purged_canvas_is_kept_until_its_step_cannot_return(store: Store) -> None:
+    fill(store)
+    database = store._database
+    never_ran = {"worker": "", "started_at": None, "status": CallStatus.CANCELLED}
+    purged = Failure(type=PURGED, message="its queue was purged")
+    step = stores.finished_commit("step", result=None, network="mall", failure=purged, **never_ran)
+    store.traffic.recorder.commit([step])
+    fails_at_step = "UPDATE canvas_failure SET call_id = 'step' WHERE canvas = 'mall-id'"
+    database.run(lambda: database.execute(fails_at_step), Mode.WRITE)
+
+    def canvases() -> set[str]:
+        return {row["id"] for row in content(store)["canvas"]}
+
+    store.flows.delete_network("mall", purge=True)
+    assert canvases() == {"mall-id", "bank-id"}
+    assert store.traffic.calls.delete(CallFilter(network="mall")) == 1
+    assert canvases() == {"bank-id"}
 
 
 @pytest.mark.parametrize("age", [timedelta(days=5000), timedelta(0)], ids=["young", "old"])

@@ -27,7 +27,7 @@ from flowctl.state.calls.call_conditions import (
     conditions_of,
 )
 from flowctl.state.calls.cancels import forget_cancelled
-from flowctl.state.calls.canvas import forget_canvases, patterns_of
+from flowctl.state.calls.canvas import patterns_of
 from flowctl.state.calls.left_values import delete_values
 from flowctl.state.calls.reused_keys import forget_inputs
 from flowctl.state.calls.streams import shorten
@@ -44,6 +44,7 @@ from flowctl.state.db.traffic_tables import (
     EventRow,
     ResultRow,
 )
+from flowctl.state.networks import canvas_deletion
 from flowctl.state.records.retention import expired_calls
 from flowctl.state.records.tags import forget_tags
 
@@ -482,7 +483,10 @@ class Calls(Repository):
             # The message of a call that no worker has ended may still be queued.
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
         ids += patterns_of(self.database, ids)
-        forget_canvases(self.database, ids)
+        canvas_deletion.forget_canvases(self.database, ids)
+        # The purge of a network leaves the canvases whose steps were in its queues.
+        if unrun := [id_ for id_, _, _, is_unrun, _ in rows if is_unrun]:
+            canvas_deletion.forget_abandoned(self.database, CallRow.id.in_(unrun))
         delete_values(self.database, ids)
         for declared in catalogue.with_fate(table_life.Retention.WITH_CALL):
             delete(self.database, declared.table, declared.table.call_id.in_(ids))

@@ -28,7 +28,7 @@ from flowctl.model.networks.collectors import Collectors
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.call_rows import write_omissions
-from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
+from flowctl.state.calls.canvas import close_patterns, patterns_of
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
@@ -46,6 +46,7 @@ from flowctl.state.db.traffic_tables import (
     DroppedRow,
     SlotRow,
 )
+from flowctl.state.networks import canvas_deletion
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
@@ -150,7 +151,7 @@ class Cancels(Repository):
         self._drop(ids, now)
         close_patterns(self.database, patterns_of(self.database, ids), CallStatus.CANCELLED, now)
         self._close([CallRow.id.in_(ids)])
-        forget_canvases(self.database, ids)
+        canvas_deletion.forget_canvases(self.database, ids)
         return True
 
     def _notify_awaiting(self, canvas_id: CallId, now: datetime) -> None:
@@ -189,7 +190,7 @@ class Cancels(Repository):
         values = self._let_go(ids)
         self._drop([run_id], now)
         self._close([mine])
-        forget_canvases(self.database, canvases)
+        canvas_deletion.forget_canvases(self.database, canvases)
         query = CallRow.select(CallRow.id).where(mine, CallRow.status.in_(list(ACTIVE)))
         event = Event(
             id=0,

@@ -45,7 +45,6 @@ from flowctl.planning.canvas import at, complete_child, complete_list, enter, fa
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.outbox import load_unsent, put
-from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
@@ -53,6 +52,7 @@ from flowctl.state.db.deferred_writes import DeferredWrites
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, select, update, write_events
 from flowctl.state.db.traffic_tables import CallRow
+from flowctl.state.networks import canvas_deletion
 from flowctl.text.approval_links import hide_links, hide_links_in_body
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
@@ -110,7 +110,7 @@ class Canvases:
             changes.follow(launch.canvas, moves, launch.canvas.id)
         started = {launch.canvas.id: launch.canvas for launch in launches}
         if ended := self._created - started.keys():
-            forget_canvases(self._database, sorted(ended))
+            canvas_deletion.forget_canvases(self._database, sorted(ended))
         self._apply_steps(changes, new)
         self._complete_lists(changes, started)
         self._write(changes, KEEP_ROW if are_sent_canvases(batch) else PROGRESS)
@@ -347,7 +347,7 @@ class Canvases:
         update(
             self._database, CallRow, [CallRow.id == canvas.id], size=len(value.body), outputs=sent
         )
-        forget_canvases(self._database, [canvas.id])
+        canvas_deletion.forget_canvases(self._database, [canvas.id])
 
     def _break(
         self, canvas: Canvas, path: Path, cause: CallId, failure: Failure, now: datetime
@@ -457,13 +457,6 @@ def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
     fields = (CanvasNodeRow.canvas, CanvasNodeRow.path)
     rows = select(database, fields, CanvasNodeRow.canvas.in_(list(canvases)))
     return [place_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
-
-
-def forget_canvases(database: Database, ids: Sequence[str]) -> None:
-    """Delete all data of canvases except the calls."""
-    for declared in catalogue.with_fate(table_life.Retention.WITH_CANVAS):
-        delete(database, declared.table, declared.table.canvas.in_(list(ids)))
-    delete(database, CanvasRow, CanvasRow.id.in_(list(ids)))
 
 
 def close_patterns(

@@ -924,7 +924,7 @@ _HAS_OWN_STEPS = mentions_none(
     "(SELECT step #>> '{}' FROM jsonb_path_query(canvas::jsonb, 'lax $.program.**.socket') AS step)"
 )
 _OF_CANVAS = Indirect("It is that of the canvas.")
-_STEPS_MAY_RETURN = Kept("`undo` can return the messages of its steps.")
+_UNLESS_STEPS_RETURN = ByCode("networks/canvas_deletion.py", "`undo` can return queued steps.")
 CANVAS = Declaration(
     table=canvas_tables.CanvasRow,
     network=Indirect("It is in the JSON of the tree."),
@@ -938,8 +938,8 @@ CANVAS = Declaration(
     ),
     scope=_READ_BY_ID,
     renaming=_RECORDED_NAMES,
-    deletion=_STEPS_MAY_RETURN,
-    retention=ByCode("calls/canvas.py", "It has the ID of its call, and goes with it."),
+    deletion=_UNLESS_STEPS_RETURN,
+    retention=ByCode("networks/canvas_deletion.py", "It has the ID of its call."),
     backup=Backup.RESTORED,
 )
 
@@ -949,7 +949,7 @@ CANVAS_NODE = Declaration(
     rights=Rights(rows=refers("canvas_node.canvas", "canvas", "id"), writes=_CANVAS_WRITES),
     scope=_READ_BY_ID,
     renaming=_ONLY_IDS,
-    deletion=_STEPS_MAY_RETURN,
+    deletion=_UNLESS_STEPS_RETURN,
     retention=Retention.WITH_CANVAS,
     backup=Backup.RESTORED,
 )
@@ -961,7 +961,7 @@ CANVAS_SLOT = Declaration(
     rights=Rights(rows=refers("canvas_slot.canvas", "canvas", "id"), writes=_CANVAS_WRITES),
     scope=_READ_BY_ID,
     renaming=_ONLY_IDS,
-    deletion=_STEPS_MAY_RETURN,
+    deletion=_UNLESS_STEPS_RETURN,
     retention=Retention.WITH_CANVAS,
     backup=Backup.RESTORED,
     page=_LARGE_ROWS,
@@ -974,7 +974,7 @@ CANVAS_FAILURE = Declaration(
     rights=Rights(rows=refers("canvas_failure.canvas", "canvas", "id"), writes=_CANVAS_WRITES),
     scope=_READ_BY_ID,
     renaming=_ONLY_IDS,
-    deletion=_STEPS_MAY_RETURN,
+    deletion=_UNLESS_STEPS_RETURN,
     retention=Retention.WITH_CANVAS,
     backup=Backup.RESTORED,
 )

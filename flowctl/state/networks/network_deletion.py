@@ -29,7 +29,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     TimerRow,
 )
-from flowctl.state.networks import name_changes
+from flowctl.state.networks import canvas_deletion, name_changes
 from flowctl.state.networks.removal import IS_LEFT, end_waits
 
 _REPORTED: tuple[Any, ...] = (
@@ -80,7 +80,9 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     # The calls of purged messages end now, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))
-    gone = delete(database, CallRow, is_own, ~is_purged, ~is_left)
+    is_deleted = is_own, ~is_purged, ~is_left
+    canvas_deletion.forget_abandoned(database, *is_deleted)
+    gone = delete(database, CallRow, *is_deleted)
     return {"call": gone, "result": counts["result"], "event": counts["event"]}
 
 

@@ -1,0 +1,51 @@
+"""Deletes the stored state of canvases."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from peewee import SQL, fn
+
+from flowctl.state.db import catalogue, table_life
+from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasRow
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import delete
+from flowctl.state.db.traffic_tables import CallRow
+
+
+def forget_canvases(database: Database, ids: Sequence[str]) -> None:
+    """Delete all data of canvases except the calls."""
+    for declared in catalogue.with_fate(table_life.Retention.WITH_CANVAS):
+        delete(database, declared.table, declared.table.canvas.in_(list(ids)))
+    delete(database, CanvasRow, CanvasRow.id.in_(list(ids)))
+
+
+def forget_abandoned(database: Database, *is_deleted: Any) -> None:
+    """Delete the failed canvases that nothing can continue without the calls that are about to be deleted.
+
+    A canvas stays while it has a record, or one of its failed steps has: that step can be retried, or
+    return from the trash.
+    """
+
+    def has_call(column: Any, *where: Any) -> Any:
+        return fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == column, *where))
+
+    def has_failure(condition: Any) -> Any:
+        is_own = CanvasFailureRow.canvas == CanvasRow.id
+        return fn.EXISTS(CanvasFailureRow.select(SQL("1")).where(is_own, condition))
+
+    loses_record = has_call(CanvasRow.id, *is_deleted)
+    keeps_record = has_call(CanvasRow.id) & ~loses_record
+    loses_step = has_call(CanvasFailureRow.call_id, *is_deleted)
+    keeps_step = has_call(CanvasFailureRow.call_id) & ~loses_step
+    query = CanvasRow.select(CanvasRow.id).where(
+        CanvasRow.failed,
+        loses_record | has_failure(loses_step),
+        ~keeps_record,
+        ~has_failure(keeps_step),
+    )
+    abandoned = sorted(id_ for (id_,) in database.unlimited.rows(query))
+    for some in chunks(abandoned):
+        forget_canvases(database, some)
