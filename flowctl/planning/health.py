@@ -182,6 +182,8 @@ def _progress_to_rest(processor: Processor) -> Progress:
     if not processor.spec.enabled:
         sentence += ": disabled in its recipe (`enabled: false`)"
     elif processor.requested_status is Desired.PAUSED:
-        done = processor.status is ProcessorStatus.PAUSED
-        return Progress(done, sentence if done else f"{processor.name} is being paused")
+        is_at_zero = processor.status is ProcessorStatus.READY and not target_concurrency(processor)
+        if processor.status is ProcessorStatus.PAUSED or is_at_zero:
+            return Progress(True, f"{processor.name} is paused")
+        return Progress(False, f"{processor.name} is being paused")
     return Progress(processor.status in _STOPPED, sentence)

@@ -257,6 +257,15 @@ def test_a_stopped_processor_with_autoscaling_does_not_count_as_served(control: 
     assert health.unserved_queue(control, QUEUE).startswith("p is stopped")
 
 
+def test_a_processor_that_is_paused_at_concurrency_0_has_no_fault(control: Control) -> None:
+    declare(control, concurrency=0, scale=Scale(min=0, max=2))
+    control.store.flows.request("shop", "p", Desired.PAUSED)
+    processor = health.live(control, control.store.flows.processor("p", "shop"))
+    (obstacle,) = socket_state.find_obstacles(processor)
+    assert obstacle.reason is Reason.PROCESSOR_PAUSED
+    assert health.check_processors(control, [("shop", "p")]).done
+
+
 def test_an_alert_does_not_name_the_rate_limit_of_another_socket(
     control: Control, term: int
 ) -> None:
