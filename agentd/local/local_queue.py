@@ -26,7 +26,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.clock import SystemClock
-from flowctl.model.addresses import DEAD
+from flowctl.model.addresses import DEAD, QueueName
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
@@ -202,7 +202,7 @@ class LocalQueue:
         if not (first := self._first_messages()):
             return False
         queue = self._delivery.next_queue(first, self._consumers)
-        outgoing = Outgoing(queue=queue, message=self._broker.take(queue))
+        outgoing = Outgoing(queue=QueueName(queue), message=self._broker.take(queue))
         found = self._runners[queue].triage.sort([local_delivery(outgoing)], self._active)
         self._admit(queue, list(found.calls.values()))
         return True

@@ -16,6 +16,7 @@ from agentd.local.simulated_clock import SimulatedClock
 from flowctl.broker.base import Depth, QueuePosition, QueueSpec
 from flowctl.broker.properties import encode_all, to_properties
 from flowctl.errors import NotFound, PublishFailed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing, rank_of
 
 
@@ -148,7 +149,7 @@ class MemoryBroker:
         for queue in queues:
             for ahead, item in enumerate(self._filled.get(queue, ())):
                 if item.message.id == message_id:
-                    return QueuePosition(queue=queue, message=item.message, ahead=ahead)
+                    return QueuePosition(queue=QueueName(queue), message=item.message, ahead=ahead)
         return None
 
     def purge(self, queue: str) -> int:
@@ -169,7 +170,7 @@ class MemoryBroker:
         moved: set[int] = set()
         try:
             for item in chosen[: limit or None]:
-                self.publish([Outgoing(queue=target, message=item.message).as_repeat()])
+                self.publish([Outgoing(queue=QueueName(target), message=item.message).as_repeat()])
                 moved.add(item.number)
         finally:
             self._extract(source, moved)

@@ -20,6 +20,7 @@ from agentd.worker.commit.batches import Commit
 from flowctl import decoding
 from flowctl.clock import SystemClock
 from flowctl.errors import TooLarge
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.comparisons import MAX_VALUE
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
@@ -59,7 +60,7 @@ class SingleCalls(LocalQueue):
         self._limit_of_calls = self._batch_end = 0.0
         self._failed: CallEnd | None = None
 
-    def call(self, socket: str, messages: Sequence[Message], limit: float) -> list[CallEnd]:
+    def call(self, socket: SocketName, messages: Sequence[Message], limit: float) -> list[CallEnd]:
         """Return the outcomes of calls, which may take `limit` seconds together.
 
         Raises:

@@ -22,7 +22,7 @@ from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import Denied, InvalidInput, NotFound, TimedOut, Unavailable
-from flowctl.model.addresses import split_address
+from flowctl.model.addresses import Address, split_address
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import canonical
@@ -98,7 +98,7 @@ class CallHandlers:
             nonlocal address
             token = token_of(self._session, request, self._known)
             address = self._present_address(request, token)
-            network, name = split_address(address)
+            network, name = split_address(Address(address))
             check_socket(token, Right.SEND, network, name)
             return token
 
@@ -142,7 +142,7 @@ class CallHandlers:
             self._session.socket(address, follows=False)
         except NotFound:
             present = sockets.present_address(self._session.control, address)
-            network, name = split_address(present)
+            network, name = split_address(Address(present))
             with suppress(Denied, NotFound):  # other tokens do not learn the new name
                 check_socket(token, Right.SEND, network, name)
                 return present

@@ -97,7 +97,7 @@ class WebhookHandler:
         if key in self._recorded_at:
             return
         self._recorded_at[key] = now
-        name = f"webhook {socket.network}/{socket.name}" if socket else "a webhook"
+        name = f"webhook {socket.address}" if socket else "a webhook"
         _log.warning("%s refused a delivery: %s", name, reason)
         if socket:
             with suppress(FlowError), sending(), within(_RECORD_TIMEOUT):

@@ -14,6 +14,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from flowctl.errors import BrokerDenied
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.networks.limits import QueueLimits
@@ -79,7 +80,7 @@ class Depth(Struct, frozen=True, kw_only=True):
 class QueuePosition(Struct, frozen=True, kw_only=True):
     """The position of a message that was published and not acknowledged."""
 
-    queue: str
+    queue: QueueName
     message: Message
     ahead: int | None = None
     """Ready messages before it; None if it is delayed or delivered to a consumer."""
@@ -91,7 +92,7 @@ class Delivery(Struct, frozen=True, kw_only=True):
 
     tag: tuple[int, int]
     """(generation of the connection, number): a tag of an older generation is void."""
-    queue: str
+    queue: QueueName
     message: Message
     redelivered: bool
     deliveries: int
@@ -102,7 +103,7 @@ class Broken(Struct, frozen=True, kw_only=True):
     """A delivery that is not a valid message; kept raw for the dead letters."""
 
     tag: tuple[int, int]
-    queue: str
+    queue: QueueName
     body: bytes
     reason: str
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from flowctl.broker.base import Broker, Depth, QueuePosition
 from flowctl.errors import NotFound
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import Message
 
 
@@ -69,7 +69,7 @@ class ScopedBroker:
         return self._broker.delete_all([self._require_visible(queue) for queue in queues])
 
     def _visible(self, queues: Iterable[str]) -> list[str]:
-        return [name for name in queues if network_of(name) in self._networks]
+        return [name for name in queues if network_of(QueueName(name)) in self._networks]
 
     def _require_visible(self, queue: str) -> str:
         if not self._visible([queue]):

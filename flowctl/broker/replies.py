@@ -10,6 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from flowctl import decoding
+from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.timing import WorkerTimes
@@ -34,7 +35,7 @@ def reply_message(request: Message, answer: Answer) -> Outgoing:
         extra[TIMES] = msgspec.json.encode(answer.times).decode()
     if value is None or len(value.body) > MAX_REPLIED:
         value, extra[LEFT_OUT] = Value(b"", value.content_type if value else JSON), "yes"
-    return Outgoing(queue=request.reply_to, message=request.reply(value, extra))
+    return Outgoing(queue=QueueName(request.reply_to), message=request.reply(value, extra))
 
 
 def is_reply(message: Message) -> bool:
@@ -61,7 +62,7 @@ def read_reply(message: Message) -> Answer | None:
         return None
     return Answer(
         id=message.id,
-        socket=message.extra.get(SOCKET, ""),
+        socket=SocketName(message.extra.get(SOCKET, "")),
         status=status,
         failure=failure,
         result=result,

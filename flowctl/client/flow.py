@@ -130,7 +130,7 @@ class Flow:
         """
         control, network = self._session.control, self._session.settings.network
         found = sockets.of_function(control, module, task, network)
-        return Socket(self._session, f"{found.network}/{found.name}")
+        return Socket(self._session, found.address)
 
     def canvas(self, text: str) -> Pattern:
         """Return a canvas from its text: `flow.canvas("a.x | [b.y, c.z(limit=3)]")`.

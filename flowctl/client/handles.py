@@ -18,6 +18,7 @@ from flowctl.client.threads import in_thread
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
+from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.dropped_sends import DroppedSends
@@ -154,7 +155,7 @@ class Handle(handles.Handle[T_co]):
 
         self._await_run(timeout_seconds(timeout))
         control = self._session.control
-        socket = self._session.socket(f"{task.app.name}/{task.socket}")
+        socket = self._session.socket(address_of(task.app.name, task.socket))
         return task.handle(run_results.only_call(control, self.id, socket).id).result()
 
     async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:

@@ -28,6 +28,7 @@ from flowctl.client.threads import in_thread
 from flowctl.client.values import as_given, payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.calls.messages import ObjectPayload, SendOptions
 from flowctl.model.calls.values import JSON
@@ -331,7 +332,9 @@ def bind_socket(
     """
     given = [*map(_json, args), *(f"{key}={_json(value)}" for key, value in named.items())]
     step = Step(
-        socket=name, args=_json(list(args)) if args else "", named=_json(named) if named else ""
+        socket=reference_to(name),
+        args=_json(list(args)) if args else "",
+        named=_json(named) if named else "",
     )
     return Pattern(step, session, f"{name}({', '.join(given)})" if given else name)
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from flowctl.config.settings import Settings
 from flowctl.errors import Refused
 from flowctl.forking import Lock, ProcessBound
+from flowctl.model.addresses import address_of, has_network
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester
@@ -139,7 +140,7 @@ class ClientSession(ProcessBound):
             if socket.queue in queues or network not in ("", socket.network)
         }
         for socket in present:
-            answers[f"{socket.network}/{socket.name}"] = socket
+            answers[socket.address] = socket
         self._last.answers = answers
         self._revisions[network] = revision
 
@@ -181,4 +182,4 @@ class ClientSession(ProcessBound):
     def address(self, name: str) -> str:
         """Return the name of a processor or socket with its network."""
         network = self.settings.network
-        return f"{network}/{name}" if network and "/" not in name else name
+        return address_of(network, name) if network and not has_network(name) else name

@@ -16,14 +16,20 @@ Names of networks, processors and sockets contain neither dots nor slashes.
 
 from __future__ import annotations
 
-SocketName = str
+from typing import TYPE_CHECKING, NewType, TypeAlias
+
+SocketName = NewType("SocketName", str)
 """`processor.socket`. The call of a pattern, such as a pipeline, has only the processor."""
-Address = str
+Address = NewType("Address", str)
 """`network/processor.socket`, or `network/name` of another object, such as a processor."""
-QueueName = str
+QueueName = NewType("QueueName", str)
 """`network.processor.socket`, or `network.name` of a plug; also the queues derived from these."""
 
-SocketReference = str
+if TYPE_CHECKING:
+    SocketReference: TypeAlias = SocketName | Address
+    """A socket as a recipe names it: with the network only if that is another one."""
+else:
+    SocketReference = str  # decoders and the declarations of recipe keys need a single type
 
 LEADER_QUEUE = QueueName("flowctl.leader")
 """An empty queue whose only consumer is the leading scheduler."""
@@ -80,7 +86,7 @@ def with_processor(socket: SocketReference, processor: str) -> SocketName:
 
 
 def socket_prefix(processor: str) -> str:
-    """Return the start of all sockets of a processor, spelled as the processor is.
+    """Return the start of all sockets of a processor, given its name or its address.
 
     >>> socket_prefix("price"), socket_prefix("shop/price")
     ('price.', 'shop/price.')
@@ -103,6 +109,11 @@ def address_of(network: str, name: str) -> Address:
 def has_network(name: str) -> bool:
     """Return whether a name is an address."""
     return "/" in name
+
+
+def reference_to(text: str) -> SocketReference:
+    """Return the socket that a user wrote as `[NETWORK/]PROCESSOR.SOCKET`."""
+    return Address(text) if has_network(text) else SocketName(text)
 
 
 def network_in(address: Address) -> str:
@@ -218,6 +229,11 @@ def queue_prefix(network: str) -> QueueName:
     return QueueName(f"{network}.")
 
 
+def processor_queue_prefix(network: str, processor: str) -> QueueName:
+    """Return the start of the queues of all sockets of a processor."""
+    return QueueName(f"{network}.{processor}.")
+
+
 def dead_queue(queue: QueueName) -> QueueName:
     """Return the dead-letter queue of the socket with this queue."""
     return QueueName(queue + DEAD)
@@ -244,6 +260,15 @@ def parked_queue(network: str) -> QueueName:
     'shop.unroutable'
     """
     return QueueName(f"{network}.unroutable")
+
+
+def trash_queue(queue: QueueName, number: str) -> QueueName:
+    """Return a trash queue for the messages of a queue, which may itself be in the trash.
+
+    >>> trash_queue("shop.parse.rows.trash.1f0c", "77aa")
+    'shop.parse.rows.trash.77aa'
+    """
+    return QueueName(f"{queue.partition(TRASH)[0]}{TRASH}{number}")
 
 
 def is_trash(queue: QueueName) -> bool:

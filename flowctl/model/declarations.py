@@ -45,7 +45,7 @@ class DeclaredField(Struct, frozen=True):
 
     name: str
     type: Any
-    """Without `None`, if the field is optional."""
+    """Without `None`, if the field is optional, and the base type of a `NewType`."""
     default: Any
     """`NODEFAULT` if the field is required."""
     key: RecipeKey
@@ -64,9 +64,11 @@ def declared_fields(struct: type[Struct]) -> tuple[DeclaredField, ...]:
 
 def _declared_field(field: structs.FieldInfo) -> DeclaredField:
     type_, key, *option = get_args(field.type)
+    if isinstance(type_, UnionType):
+        type_ = get_args(type_)[0]
     return DeclaredField(
         name=field.name,
-        type=get_args(type_)[0] if isinstance(type_, UnionType) else type_,
+        type=getattr(type_, "__supertype__", type_),
         default=field.default if field.default_factory is NODEFAULT else field.default_factory(),
         key=structs.replace(key, name=key.name or field.name),
         option=option[0] if option else None,

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.tags import Tag
@@ -65,7 +66,7 @@ class QueueRow(Struct, frozen=True):
     @property
     def reader(self) -> str:
         """The processor that consumes it."""
-        return (self.target or self.owner).partition(".")[0]
+        return processor_of(SocketName(self.target or self.owner))
 
 
 class Trend(StrEnum):

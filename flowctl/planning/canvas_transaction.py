@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from msgspec import json, structs
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.canvas import (
     FAILURE,
@@ -171,7 +172,7 @@ def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:
         run_id=RunId(canvas.run_id),
         parent=place_id(canvas.id, move.path[:-1]),
         network=canvas.network,
-        socket=move.name,
+        socket=SocketName(move.name),
         plug="",
         argument="",
         status=CallStatus.WAITING,

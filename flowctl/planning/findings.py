@@ -12,6 +12,16 @@ from datetime import datetime, timedelta
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    address_of,
+    address_prefix,
+    network_of,
+    processor_of,
+    short_name_of,
+    split_queue,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.cluster.alerts import Alert
@@ -168,7 +178,7 @@ def undesired_state(processor: Processor) -> Finding | None:
     state = progress(processor)
     if state.done:
         return None
-    text = f"{processor.network}/{state.sentence}"
+    text = address_prefix(processor.network) + state.sentence
     return in_error(processor) or about(processor, text, severity=Severity.PENDING)
 
 
@@ -177,8 +187,10 @@ def in_error(processor: Processor) -> Finding | None:
     state = progress(processor)
     if not state.has_error:
         return None
-    text = "\n".join((f"{processor.network}/{state.sentence}", *processor.error.splitlines()[1:]))
-    remedy = f"flowctl show processor {processor.network}/{processor.name}"
+    text = "\n".join(
+        (address_prefix(processor.network) + state.sentence, *processor.error.splitlines()[1:])
+    )
+    remedy = f"flowctl show processor {processor.address}"
     return about(processor, text, remedy, Severity.ERROR)
 
 
@@ -215,7 +227,7 @@ def about_queue(queue: str, processor: str, text: str, remedy: str = "") -> Find
     """Return a notice about a queue that belongs to a processor."""
     return Finding(
         "queues", Severity.NOTICE, text, remedy,
-        kind="queue", name=queue, network=queue.partition(".")[0], processor=processor,
+        kind="queue", name=queue, network=network_of(QueueName(queue)), processor=processor,
     )  # fmt: skip
 
 
@@ -241,12 +253,12 @@ def dead_letters(queue: str, processor: str, count: int) -> Finding:
 
 def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Finding:
     """Return the finding about incomplete joins; `runs` is a key of `JOIN_CAUSES`."""
-    network, _, socket = joins.socket.partition(".")
+    network, socket = split_queue(joins.socket)
     return Finding(
         "joins", Severity.WARNING if runs else Severity.NOTICE,
-        f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {JOIN_CAUSES[runs]}",
+        f"{plural(joins.count, 'incomplete join')} at {address_of(network, socket)}: {JOIN_CAUSES[runs]}",
         "flowctl ls joins shows what is missing", f"; the oldest has waited {age(joins.oldest_at, now)}",
-        kind="socket", name=socket, network=network, processor=socket.partition(".")[0],
+        kind="socket", name=socket, network=network, processor=processor_of(socket),
     )  # fmt: skip
 
 
@@ -255,12 +267,12 @@ def failed_calls(last: Call, count: int, period: str = "", sockets: Sequence[str
 
     `sockets` has the socket of each of them, if the processor has several.
     """
-    processor = last.socket.partition(".")[0]
+    processor = processor_of(last.socket)
     tasks = Counter(sockets).most_common()
     name = tasks[0][0] if len(tasks) == 1 else processor
-    text = f"{plural(count, 'call')} of {last.network}/{name} failed {period}".rstrip()
+    text = f"{plural(count, 'call')} of {address_of(last.network, name)} failed {period}".rstrip()
     if len(tasks) > 1:
-        parts = [f"{socket.partition('.')[2]}: {calls:,}" for socket, calls in tasks]
+        parts = [f"{short_name_of(SocketName(socket))}: {calls:,}" for socket, calls in tasks]
         text += f" ({first_of(parts)})"
     if last.failure:
         text += f", the last with {last.failure.type}"

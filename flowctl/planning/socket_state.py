@@ -12,7 +12,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from flowctl.model.addresses import socket_name
+from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Rate
@@ -49,7 +49,7 @@ class Traits(Struct, frozen=True, kw_only=True):
 def _check_socket_paused(processor: Processor, socket: str) -> Finding | None:
     if socket not in processor.paused_sockets:
         return None
-    remedy = f"flowctl resume {processor.network}/{socket}"
+    remedy = f"flowctl resume {address_of(processor.network, socket)}"
     return findings.about(processor, f"{socket} is paused on request", remedy)
 
 

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from msgspec import Raw, Struct, json, structs
 
-from flowctl.model.addresses import dead_queue, queue_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
@@ -58,9 +58,9 @@ from flowctl.text.formatting import duration
 class Destination(Struct, frozen=True, kw_only=True):
     """The socket that the messages of a queue were for."""
 
-    queue: str
+    queue: QueueName
     network: str
-    socket: str
+    socket: SocketName
     track: Track = Track.ALL
     error_plugs: Sequence[Plug] = ()
     collectors: Collectors = NO_COLLECTORS

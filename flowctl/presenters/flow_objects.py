@@ -9,9 +9,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import dead_queue
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.naming import dead_queue
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
 from flowctl.render.networks import flow_tables as flow_views

@@ -20,7 +20,14 @@ from msgspec import structs
 from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
 from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
-from flowctl.model.addresses import DEAD, LEADER_QUEUE, dead_queue, priority_queue, whole_queue
+from flowctl.model.addresses import (
+    DEAD,
+    LEADER_QUEUE,
+    QueueName,
+    dead_queue,
+    priority_queue,
+    whole_queue,
+)
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.system.polling import poll
@@ -97,14 +104,14 @@ class PriorityBroker:
 
     def _provide(self, queue: str, priority: str) -> str:
         records = self._store.queue_traits
-        if (owner := records.owner(queue)) is None:
+        if (owner := records.owner(QueueName(queue))) is None:
             return queue
         socket, plug = owner
         if rank_of(priority) == rank_of(socket.default_priority(plug)):
             return queue
         if priority not in records.priorities().get(queue, ()):
             records.add(queue, priority)
-        part = priority_queue(queue, priority)
+        part = priority_queue(QueueName(queue), priority)
         # If this fails, so does the publish, which callers repeat as for other missing queues.
         with suppress(FlowError):
             self._create(QueueSpec.of(part, (plug or socket).spec.queue, dead_queue(socket.queue)))
@@ -298,7 +305,7 @@ def physical(broker: Broker) -> Broker:
 def _parts(queue: str, priorities: Sequence[str]) -> list[str]:
     if not priorities:
         return [queue]
-    parts = [priority_queue(queue, priority) for priority in priorities]
+    parts = [priority_queue(QueueName(queue), priority) for priority in priorities]
     return [*parts[:-1], queue, parts[-1]] if priorities[-1] == LOW else [*parts, queue]
 
 

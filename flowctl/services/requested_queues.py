@@ -8,7 +8,7 @@ from typing import Any
 from flowctl.broker.base import Broker, QueuePosition, QueueSpec
 from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
-from flowctl.model.addresses import is_trash, network_of
+from flowctl.model.addresses import QueueName, is_trash, network_of
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import QueueAction, QueueAnswer, QueueRequest, page_after
 from flowctl.model.cluster.requests import RequestKind
@@ -51,7 +51,11 @@ class RequestedQueues:
         Only those in the trash are deleted with messages. Others that received some meanwhile are kept.
         """
         names = list(queues)
-        act = QueueAction.EMPTY if all(map(is_trash, names)) else QueueAction.DELETE
+        act = (
+            QueueAction.EMPTY
+            if all(is_trash(QueueName(name)) for name in names)
+            else QueueAction.DELETE
+        )
         return self._request(act, *names).count if names else 0
 
     def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
@@ -74,7 +78,9 @@ class RequestedQueues:
         found = self._request(QueueAction.LOCATE, *names, ids=(message_id,))
         if not found.messages:
             return None
-        return QueuePosition(queue=found.queue, message=found.messages[0], ahead=found.ahead)
+        return QueuePosition(
+            queue=QueueName(found.queue), message=found.messages[0], ahead=found.ahead
+        )
 
     def purge(self, queue: str) -> int:
         """Remove all ready messages and return their number."""
@@ -99,7 +105,7 @@ class RequestedQueues:
         limit: int = 0,
         offset: int = 0,
     ) -> QueueAnswer:
-        network = network_of(queues[0])
+        network = network_of(QueueName(queues[0]))
         body = QueueRequest(
             act=act, network=network, queues=queues, ids=ids, limit=limit, offset=offset
         )

@@ -16,7 +16,7 @@ from flowctl import decoding
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
 from flowctl.failpoints import reach
-from flowctl.model.addresses import is_trash, network_of, parked_queue
+from flowctl.model.addresses import QueueName, is_trash, network_of, parked_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import (
     MOST_BYTES,
@@ -146,10 +146,14 @@ class QueueRequests:
                 return backlog.delete(control, queue, request.ids or ())
             case QueueAction.MOVE:
                 count = backlog.move(
-                    control, queue, others[0], ids=request.ids, limit=request.limit
+                    control,
+                    QueueName(queue),
+                    QueueName(others[0]),
+                    ids=request.ids,
+                    limit=request.limit,
                 )
                 # A long queue is purged in several requests, and the trash is read after the last one.
-                if is_trash(others[0]) and (
+                if is_trash(QueueName(others[0])) and (
                     count < SLICE or not queues.count_waiting(control, [queue])
                 ):
                     backlog.end_trashed(control, others[0])
@@ -165,7 +169,9 @@ class QueueRequests:
     def _declare(self, names: Sequence[str]) -> None:
         """Declare queues of sockets and plugs as their recipe says, and those that belong to none."""
         others = [
-            name for name in names if is_trash(name) or name == parked_queue(network_of(name))
+            name
+            for name in names
+            if is_trash(QueueName(name)) or name == parked_queue(network_of(QueueName(name)))
         ]
         if others:
             queues.declare(self._control, [QueueSpec(name=name) for name in others])
@@ -180,7 +186,7 @@ def _partial_answer(request: QueueRequest, why: str) -> QueueAnswer:
     warning = f"messages of {source} may have been deleted"
     if request.act is QueueAction.MOVE:
         warning = f"messages of {source} may have been moved to {others[0]}"
-        if is_trash(others[0]):
+        if is_trash(QueueName(others[0])):
             remedy = "repeat the command, or restore the messages: flowctl undo"
     return QueueAnswer(error=f"{why}: {warning}", remedy=remedy)
 

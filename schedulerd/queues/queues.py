@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import ForeignQueue, QueueMismatch
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
@@ -144,7 +144,7 @@ class QueueSync:
         log.info("queue %s %s: %s", spec.name, action, note)
         event = Event(
             id=0, at=self._control.clock.now(), kind="queue", object=spec.name, action=action,
-            note=note, network=network_of(spec.name),
+            note=note, network=network_of(QueueName(spec.name)),
         )  # fmt: skip
         self._control.store.events.add([event])
 

@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from math import inf
 
+from flowctl.model.addresses import DEAD, QueueName
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.naming import DEAD
 from flowctl.planning import socket_state
 from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
@@ -124,7 +124,9 @@ class UnrunCalls:
         if now < self._cancelled_at:
             return
         for queue in queues.count_waiting(control, self._unserved(model, model.consumers)):
-            unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+            unrun_calls.end_cancelled(
+                control, QueueName(queue), queues.browse(control, QueueName(queue))
+            )
         self._cancelled_at = inf
 
     def _end_overdue_values(self, model: CachedFlows) -> None:
@@ -166,7 +168,7 @@ class UnrunCalls:
             if count != depths[name].ready or due <= now:
                 first = control.broker.peek(name, limit=EXPIRED_AT_ONCE)
                 if late := [item for item in first if item.expires and item.expires <= now]:
-                    unrun_calls.expire(control, name, late)
+                    unrun_calls.expire(control, QueueName(name), late)
                 times = [item.expires for item in first if item.expires]
                 due = min([*times, now + timedelta(seconds=REREAD_AFTER)])
             self._expiries[name] = depths[name].ready, due
@@ -188,7 +190,7 @@ class UnrunCalls:
         began, is_dead = self._control.clock.monotonic(), name.endswith(DEAD)
         seen: list[str] = []
         end = unrun_calls.end_expired if is_dead else unrun_calls.end_orphaned
-        end(self._control, name, self._pages(name, watched.seen, seen))
+        end(self._control, QueueName(name), self._pages(name, watched.seen, seen))
         now = self._control.clock.monotonic()
         watched.seen = set(seen)
         watched.rests_until = now + _REST_FACTOR * (now - began)
@@ -199,7 +201,7 @@ class UnrunCalls:
 
     def _pages(self, name: str, earlier: set[str], seen: list[str]) -> Iterator[list[Message]]:
         """Yield the messages of a queue, except `earlier` ones whose records have expired or were deleted."""
-        for page in queues.browse(self._control, name):
+        for page in queues.browse(self._control, QueueName(name)):
             seen.extend(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)

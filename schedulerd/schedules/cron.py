@@ -17,12 +17,12 @@ from msgspec.structs import replace
 
 from flowctl import failpoints
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import QueueName, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.reports import Fire
 from flowctl.model.ids import CallId, fire_call_id
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.planning import socket_state
 from flowctl.planning.overlap import decide_overlap
@@ -185,7 +185,7 @@ class Cron:
             (processor.network, processor.name): processor for processor in model.processors
         }
         known: dict[str, _ScheduleState] = {}
-        sockets = {
+        sockets: dict[str, Socket] = {
             socket_queue(socket.network, socket.processor, socket.spec.name): socket
             for socket in model.sockets
         }
@@ -264,13 +264,13 @@ def _decide(name: str, watched: _ScheduleState, now: datetime) -> list[tuple[Fir
         and now - due_times[0] > RECORD_MISSED_AFTER
     )
     fires = [
-        (Fire(socket=name, due_at=due, call_id=CallId(""), backfill=is_late), True)
+        (Fire(socket=QueueName(name), due_at=due, call_id=CallId(""), backfill=is_late), True)
         for due in due_times
     ]
     if left_out is None:
         return fires
     if not fires:
-        fires = [(Fire(socket=name, due_at=left_out.last, call_id=CallId("")), False)]
+        fires = [(Fire(socket=QueueName(name), due_at=left_out.last, call_id=CallId("")), False)]
     # A schedule that is faster than this scheduler skips times at every check.
     if now - left_out.first > RECORD_MISSED_AFTER:
         fire, is_due = fires[0]

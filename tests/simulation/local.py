@@ -14,8 +14,8 @@ from unittest.mock import patch
 
 from agentd.local.shared_flow import SharedFlow
 from flowctl.errors import InvalidInput, RecipeError, Refused
+from flowctl.model.addresses import DEAD
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.model.networks.naming import DEAD
 from flowctl.services.local import run_recipe
 from flowctl.services.waits import waits
 from tests.simulation import course, functions, refusals

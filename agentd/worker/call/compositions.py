@@ -42,7 +42,7 @@ def launch_composition(
     """
     composed = _read(outcome.result.body)
     names = {node.socket for _, node in nodes(composed.program) if isinstance(node, Step)}
-    sockets = {
+    sockets: dict[str, str] = {
         name: socket_of_step(name, route.network, route.queues, route.names) for name in names
     }
     canvas = Canvas(

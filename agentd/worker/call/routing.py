@@ -28,7 +28,7 @@ from agentd.worker.call.sent_calls import (
     sent_calls,
 )
 from flowctl.errors import TooLarge
-from flowctl.model.addresses import dead_queue, processor_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, processor_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -121,7 +121,7 @@ class CallRoute:
     agent: str
     processor: Processor
     socket: Socket
-    queue: str
+    queue: QueueName
     """The queue the delivery came from; retries go back there."""
     outbound: tuple[Plug, ...] = ()
     """The plugs of this socket, for results and errors."""
@@ -400,7 +400,12 @@ def accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
     if output.plug is None and routes is None:
         return True
     targets = {plug.spec.target, named_target(plug.spec)}
-    names = {plug.spec.route, plug.name, *targets, *(processor_of(name) for name in targets)}
+    names = {
+        plug.spec.route,
+        plug.name,
+        *targets,
+        *(processor_of(SocketName(name)) for name in targets),
+    }
     if output.plug is not None:
         return output.plug in names
     return routes is None or not names.isdisjoint(routes)
@@ -424,7 +429,8 @@ def _route_retry(
         again = msgspec.structs.replace(again, expires=None)
     queue = route.queue
     if outcome.retry:
-        queue, again = next_input(again, outcome.retry, route.network, route.queues)
+        name, again = next_input(again, outcome.retry, route.network, route.queues)
+        queue = QueueName(name)
     note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
     return Finished(
         call=call,
@@ -530,7 +536,7 @@ def _route_rejection(
     return finished
 
 
-def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoing:
+def _dead(queue: QueueName, origin: str, message: Message, failure: Failure) -> Outgoing:
     reason = _summary(failure)[:500]
     return Outgoing(
         queue=queue,

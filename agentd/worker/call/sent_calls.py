@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct, structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import queue_of
+from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -83,7 +83,7 @@ def sent_calls(
         socket = moved or target_of(send, network, queues)
         queue = queues[socket]
         # From the name in the code, as its executor has derived the ID.
-        scope = queue_of(network, send.socket)
+        scope: str = queue_of(network, SocketName(send.socket))
         if send.key:
             scope = names.key_scopes.get(send.socket, scope)
         call_id = CallId(
@@ -109,7 +109,7 @@ def sent_calls(
             worker="", agent="", outputs=0,
         )  # fmt: skip
         found.setdefault(
-            call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
+            call_id, (record, Outgoing(queue=QueueName(queue), message=message, delay=send.delay))
         )
     return list(found.values())
 
@@ -148,7 +148,7 @@ def target_of(send: Send, network: str, queues: Mapping[str, str]) -> str:
     if send.task_id:
         setting = "QUEUES" if send.is_of_django else "task_queues or task_routes"
         raise NoTarget(
-            f'cannot send to the queue "{send.socket.partition(".")[0]}": it is not applied in network '
+            f'cannot send to the queue "{processor_of(SocketName(send.socket))}": it is not applied in network '
             f"{network}; name it in {setting}, apply the app again, and retry this call"
         )
     near = nearest(socket, list(queues))

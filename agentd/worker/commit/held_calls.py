@@ -16,7 +16,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.duplicates import LEASE
 from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
 from flowctl.failpoints import reach
-from flowctl.model.addresses import socket_of, whole_queue
+from flowctl.model.addresses import QueueName, socket_of, whole_queue
 from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.cluster.placement import Assignment
@@ -87,7 +87,9 @@ class HeldCallFeed:
 
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
         """Store calls of sockets with partitions; return those that have run already."""
-        sockets = {held.socket: item.route.socket.spec for item, held in holds}
+        sockets: dict[str, SocketSpec] = {
+            held.socket: item.route.socket.spec for item, held in holds
+        }
         repeats = [item.message.id for item, _ in holds if item.may_be_duplicate]
         paused = {held.socket for item, held in holds if item.route.socket.paused}
         ended = self._control.store.traffic.partitions.hold(
@@ -163,7 +165,7 @@ class HeldCallFeed:
         partitions = self._control.store.traffic.partitions
         specs = {socket.queue: socket.spec for socket in assignment.served_sockets}
         used = partitions.backlog(specs)
-        sockets = {
+        sockets: dict[str, SocketSpec] = {
             name: spec for name, spec in specs.items() if spec.has_partitions or name in used
         }
         if used and sockets != self._sockets:
@@ -230,9 +232,9 @@ class HeldCallFeed:
         """Return how many further calls the worker holds, of each socket with a separate lane and of the others."""
         lanes: dict[str, list[str]] = {}
         for socket in self._sockets:
-            name = socket_of(socket)
+            name = socket_of(QueueName(socket))
             lanes.setdefault(name if name in demand.windows else "", []).append(socket)
-        held = Counter(place.socket for place in self._taken.values())
+        held: Counter[str] = Counter(place.socket for place in self._taken.values())
         rooms = [
             (sockets, demand.windows.get(lane, demand.window) - sum(held[name] for name in sockets))
             for lane, sockets in lanes.items()

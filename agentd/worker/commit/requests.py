@@ -16,6 +16,7 @@ from agentd.worker.commit.celery_requests import remote_control
 from agentd.worker.commit.early_sends import commit_sends
 from flowctl import decoding
 from flowctl.errors import Denied, FlowError, Refused, Unavailable
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
@@ -137,6 +138,7 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
         raise Refused("a call can read only the input of its own run")
     run_id = call.message.run_id
     is_retry_of_first = call.message.replays and not call.message.parent
+    socket: str
     if call.message.id == CallId(run_id) or is_retry_of_first:
         socket, given = call.route.socket.name, call.whole_input()
     else:
@@ -154,10 +156,9 @@ def _recorded_input(control: Control, network: str, run_id: str) -> tuple[str, V
     if (given := calls.input(call_id)) is None:
         raise Refused("the first call of this run is not on record; its task needs `track: all`")
     first = calls.get(call_id)
-    if (
-        control.store.renaming.history().present(f"{first.network}.", first.received_at)
-        != f"{network}."
-    ):
+    if control.store.renaming.history().present(
+        queue_prefix(first.network), first.received_at
+    ) != queue_prefix(network):
         raise Refused(f"this run began in another network, {first.network}")
     return first.socket, given
 

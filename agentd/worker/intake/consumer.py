@@ -19,7 +19,7 @@ from msgspec import structs
 
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.clock import Clock
-from flowctl.model.addresses import whole_queue
+from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 
 CALLS, GATHERS = "calls", "gathers"
@@ -115,7 +115,7 @@ class Consumer:
         self._windows = windows
         self._left_behind.clear()
         for (queue, number), count in Counter((q, _lane_number(tag)) for q, tag in moved).items():
-            if queue not in map(whole_queue, self._queues[lanes[number]]):
+            if QueueName(queue) not in map(whole_queue, self._queues[lanes[number]]):
                 self._left_behind[lanes[number]] += count
         for number, subscription in self._subscriptions.items():
             if (size := self._prefetch_of(lanes[number])) != before[number]:

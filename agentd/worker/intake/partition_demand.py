@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
-from flowctl.model.addresses import priority_queue, whole_queue
+from flowctl.model.addresses import SocketName, priority_queue, whole_queue
 from flowctl.model.calls.held_calls import Place, TakenCall
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
@@ -81,7 +81,7 @@ def intake_queues(assignment: Assignment | None) -> dict[str, int]:
     whole = {socket.queue: socket.default_priority(None) for socket in sockets.values()}
     for plug in assignment.inbound:
         if plug.spec.target in sockets and not plug.spec.gather:
-            whole[plug.queue] = sockets[plug.spec.target].default_priority(plug)
+            whole[plug.queue] = sockets[SocketName(plug.spec.target)].default_priority(plug)
     parts = {priority_queue(q, own): own for q in whole for own in assignment.priorities.get(q, ())}
     return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
 

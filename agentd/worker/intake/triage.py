@@ -19,7 +19,7 @@ from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
-from flowctl.model.addresses import priority_queue
+from flowctl.model.addresses import QueueName, SocketName, priority_queue
 from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.tickets import is_gathered_value
@@ -97,13 +97,17 @@ class Triage:
         self.separate = _sockets_with_lanes(assignment)
         self._has_several_sockets = len(assignment.sockets) > 1
         sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions or not s.paused}
-        routes = {s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()}
+        routes: dict[str, CallRoute] = {
+            s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()
+        }
         for plug in assignment.inbound:
-            if target := sockets.get(plug.spec.target):
+            if target := sockets.get(SocketName(plug.spec.target)):
                 routes[plug.queue] = self._route(assignment, target, plug.queue, plug)
         for queue, priorities in assignment.priorities.items():
             for own in priorities if queue in routes else ():
-                routes[priority_queue(queue, own)] = replace(routes[queue], rank=rank_of(own))
+                routes[priority_queue(QueueName(queue), own)] = replace(
+                    routes[QueueName(queue)], rank=rank_of(own)
+                )
         self.routes = routes
 
     def queues(self) -> set[str]:
@@ -204,7 +208,7 @@ class Triage:
         found.unreadable.append((call, Failure(type="malformed", message=broken.reason)))
 
     def _route(
-        self, assignment: Assignment, socket: Socket, queue: str, inbound: Plug | None
+        self, assignment: Assignment, socket: Socket, queue: QueueName, inbound: Plug | None
     ) -> CallRoute:
         outbound = tuple(p for p in assignment.outbound if p.spec.source == socket.name)
         return CallRoute(
@@ -241,7 +245,7 @@ def lane_of(route: CallRoute) -> str:
 def _sockets_with_lanes(assignment: Assignment) -> frozenset[str]:
     """Return the names of the sockets that have a separate lane."""
     sockets = assignment.sockets
-    names = {own.name for own in sockets if own.spec.rate or own.spec.batch}
+    names: set[str] = {own.name for own in sockets if own.spec.rate or own.spec.batch}
     if len(sockets) > 1:
         names |= {own.name for own in sockets if own.spec.queue.max_length}
         names |= {plug.spec.target for plug in assignment.inbound if plug.spec.queue.max_length}

@@ -30,6 +30,7 @@ from flowctl.broker.embedded.wire import unpack
 from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, Malformed
+from flowctl.model.addresses import QueueName
 from flowctl.system.waker import Waker
 
 _log = logging.getLogger(__name__)
@@ -185,7 +186,7 @@ class DeliveryThread:
             return
         delivery = Delivery(
             tag=(generation, offer.number),
-            queue=offer.queue,
+            queue=QueueName(offer.queue),
             message=offer.message,
             redelivered=False,
             deliveries=0,
@@ -345,10 +346,10 @@ def _read(generation: int, claimed: Claimed) -> Delivery | Broken:
     try:
         message = unpack(claimed.properties, claimed.body)
     except Malformed as error:
-        return Broken(tag=tag, queue=claimed.queue, body=claimed.body, reason=str(error))
+        return Broken(tag=tag, queue=QueueName(claimed.queue), body=claimed.body, reason=str(error))
     return Delivery(
         tag=tag,
-        queue=claimed.queue,
+        queue=QueueName(claimed.queue),
         message=message,
         redelivered=claimed.deliveries > 0,
         deliveries=claimed.deliveries,

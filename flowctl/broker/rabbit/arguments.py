@@ -26,7 +26,7 @@ from flowctl.errors import (
     FlowError,
     QueueMismatch,
 )
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import BROKER_REASONS
 from flowctl.system.backoff import Backoff
 
@@ -97,7 +97,7 @@ def network_exchange(queue: str) -> str:
     >>> network_exchange("shop.price.total")
     'flowctl.network.shop'
     """
-    return NETWORK + network_of(queue)
+    return NETWORK + network_of(QueueName(queue))
 
 
 def socket_exchange(queue: str) -> str:

@@ -22,6 +22,7 @@ from flowctl.broker.rabbit.channel_script import Script, fetch
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.broker.rabbit.search import levels, return_all
 from flowctl.clock import SystemClock
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import derived_id
 
@@ -49,7 +50,7 @@ def ready(queue: str, take: Take) -> Script[None]:
         while left > 0 and (fresh := (yield from fetch_some(queue, min(size, left)))):
             take(
                 [
-                    Outgoing(queue=queue, message=_message_with_id(queue, raw, unnamed))
+                    Outgoing(queue=QueueName(queue), message=_message_with_id(queue, raw, unnamed))
                     for raw in fresh
                 ]
             )
@@ -101,4 +102,4 @@ def with_delay(raw: Delivered, delay: float, now: datetime) -> Outgoing:
     if message.sent_at and message.attempt == 1 and not message.again:
         passed = (now - message.sent_at).total_seconds()
         delay = min(delay, max(0.0, delay - passed))
-    return Outgoing(queue=raw.routing_key, message=message, delay=delay)
+    return Outgoing(queue=QueueName(raw.routing_key), message=message, delay=delay)

@@ -11,6 +11,7 @@ from flowctl.broker.properties import from_properties, republish_headers, salvag
 from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import death_of
 from flowctl.errors import Malformed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message
 
 
@@ -24,10 +25,10 @@ def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Deliver
     try:
         message = from_properties(properties, body)
     except Malformed as error:
-        return Broken(tag=tag, queue=queue, body=body, reason=str(error))
+        return Broken(tag=tag, queue=QueueName(queue), body=body, reason=str(error))
     return Delivery(
         tag=tag,
-        queue=queue,
+        queue=QueueName(queue),
         message=message,
         redelivered=delivered.redelivered,
         deliveries=_returns(headers) if delivered.redelivered else 0,

@@ -14,6 +14,7 @@ from flowctl.broker.rabbit.channel_script import Script, fetch
 from flowctl.broker.rabbit.connection import refusal_of
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import BrokerDenied
+from flowctl.model.addresses import QueueName
 
 T = TypeVar("T")
 MAX_SEARCHED = 10_000
@@ -26,7 +27,7 @@ def locate(message_id: str, queues: Iterable[str]) -> Script[QueuePosition | Non
         messages = yield from _if_permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
         for ahead, message in enumerate(messages):
             if message.id == message_id:
-                return QueuePosition(queue=queue, message=message, ahead=ahead)
+                return QueuePosition(queue=QueueName(queue), message=message, ahead=ahead)
     names = (name for level in levels() for name in delay_names(level))
     for queue in (yield from _if_permitted(_nonempty_queues(names), [])):
         if found := (yield from _if_permitted(_search_delayed(message_id, queue), None)):

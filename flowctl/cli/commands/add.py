@@ -30,7 +30,7 @@ from flowctl.cli.frame.options import (
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import Conflict, InvalidInput
-from flowctl.model.addresses import socket_name
+from flowctl.model.addresses import reference_to, socket_name
 from flowctl.model.calls.canvas import CanvasKeys
 from flowctl.model.networks.flow import (
     DeploymentSpec,
@@ -247,7 +247,7 @@ def plug(
     kind, *others = [kind for kind, is_chosen in chosen.items() if is_chosen] or [PlugKind.RESULT]
     if others:
         raise InvalidInput(f"give --on-{kind} or --on-{others[0]}, not both")
-    spec = PlugSpec(source=source, target=target, kind=kind)
+    spec = PlugSpec(source=reference_to(source), target=reference_to(target), kind=kind)
     spec = with_given(spec, given)
     with session.control() as control:
         network = the_network(control)

@@ -10,6 +10,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Outgoing
@@ -65,8 +66,7 @@ class Approval(Struct, frozen=True, kw_only=True):
 
     id: CallId
     network: str
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     run_id: str
     since: datetime
     expires_at: datetime | None

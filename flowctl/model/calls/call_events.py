@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 
@@ -64,7 +65,7 @@ class Attempt(Struct, frozen=True, array_like=True):
 
     call: str
     run: str
-    socket: str
+    socket: SocketName
     status: str
     attempt: int
     parent: str

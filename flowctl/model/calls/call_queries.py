@@ -6,6 +6,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
@@ -56,8 +57,7 @@ SORTED_IF_FEW = (
 class InputRate(Struct, frozen=True, kw_only=True):
     """Throughput of one input of a socket in a period."""
 
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     plug: str
     """The plug of the calls; empty for direct ones."""
     status: CallStatus

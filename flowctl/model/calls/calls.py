@@ -8,6 +8,7 @@ from typing import Annotated
 
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import OMITTED, REJECTED, RESULT_PLUG, Failure
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
@@ -34,8 +35,7 @@ class Call(Struct, frozen=True):
     run_id: Annotated[RunId, Trait.FROM_MESSAGE]
     parent: Annotated[str, Trait.FROM_MESSAGE]
     network: str
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     plug: Annotated[str, Trait.FROM_MESSAGE]
     argument: Annotated[str, Trait.FROM_MESSAGE]
     status: CallStatus
@@ -109,8 +109,7 @@ class Answer(Struct, frozen=True, kw_only=True):
     """The outcome of a call, for a client that waits for it."""
 
     id: CallId
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     status: CallStatus
     failure: Failure | None = None
     result: Value | None = None

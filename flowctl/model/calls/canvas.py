@@ -13,7 +13,7 @@ from typing import Annotated, Union
 
 from msgspec import Struct
 
-from flowctl.model.addresses import place_of, queue_of
+from flowctl.model.addresses import QueueName, SocketName, SocketReference, place_of, queue_of
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
     RESULT_PLUG,
@@ -83,8 +83,7 @@ class CanvasKeys(Struct, frozen=True, kw_only=True):
 class Step(Struct, frozen=True, kw_only=True, tag_field="node", tag="step"):
     """A call of a socket with the input."""
 
-    socket: str
-    """`processor.socket`, with the prefix `network/` for another network."""
+    socket: SocketReference
     args: str = ""
     """JSON list of positional arguments that replace the input."""
     named: str = ""
@@ -211,7 +210,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
     program: Node
     name: str = ""
     """The socket of the call that represents the canvas."""
-    exit: str = ""
+    exit: QueueName = QueueName("")
     """The queue that receives the result, if the canvas is part of a recipe."""
     outer: str = ""
     """The pointer of the outer canvas, if this one is a step of it."""
@@ -231,7 +230,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
         return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
 
-    def queue_of(self, step: Step) -> str:
+    def queue_of(self, step: Step) -> QueueName:
         """Return the queue that receives the message of a step."""
         return queue_of(*place_of(self.network, step.socket))
 
@@ -270,13 +269,17 @@ class Launch(Struct, frozen=True, kw_only=True):
 
 def answer_of(canvas: Canvas, result: Value) -> tuple[Message, Answer]:
     """Return the reply for a canvas that succeeded."""
-    answer = Answer(id=canvas.id, socket=canvas.name, status=CallStatus.FINISHED, result=result)
+    answer = Answer(
+        id=canvas.id, socket=SocketName(canvas.name), status=CallStatus.FINISHED, result=result
+    )
     return canvas.message(), answer
 
 
 def complaint_of(canvas: Canvas, failure: Failure) -> tuple[Message, Answer]:
     """Return the reply for a canvas that failed."""
-    answer = Answer(id=canvas.id, socket=canvas.name, status=CallStatus.FAILED, failure=failure)
+    answer = Answer(
+        id=canvas.id, socket=SocketName(canvas.name), status=CallStatus.FAILED, failure=failure
+    )
     return canvas.message(), answer
 
 

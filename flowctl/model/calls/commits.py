@@ -7,6 +7,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
 from flowctl.model.calls.held_calls import Place
@@ -99,7 +100,7 @@ class Claim(Struct, frozen=True, kw_only=True):
     """A long call that was removed from its queue and is held by a lease."""
 
     call_id: CallId
-    queue: str
+    queue: QueueName
     message: Message
     worker: str
     expires_at: datetime

@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 
@@ -35,7 +36,7 @@ class ComparedCall(Struct, frozen=True, kw_only=True):
 class SocketSample(Struct, frozen=True, kw_only=True):
     """The calls of one socket."""
 
-    socket: str
+    socket: SocketName
     file: str
     """Has a `ComparedCall` in each line, in random order."""
     runs_applied: bool
@@ -83,7 +84,7 @@ class FieldChange(Struct, frozen=True, kw_only=True):
 class CallFinding(Struct, frozen=True, kw_only=True, tag="call"):
     """The comparison for one input."""
 
-    socket: str
+    socket: SocketName
     call: str
     input: str
     effect: Effect
@@ -100,7 +101,7 @@ class CallFinding(Struct, frozen=True, kw_only=True, tag="call"):
 class SocketNote(Struct, frozen=True, kw_only=True, tag="socket"):
     """What applies to all calls of a socket."""
 
-    socket: str
+    socket: SocketName
     stopped: str = ""
     """Why its remaining calls did not run."""
     broken: str = ""
@@ -145,7 +146,7 @@ class DurationChange(Struct, frozen=True, kw_only=True):
 class SocketComparison(Struct, frozen=True, kw_only=True):
     """The comparison for one socket; the numbers count calls."""
 
-    socket: str
+    socket: SocketName
     changed: tuple[str, ...]
     """What the plan changes of its function, such as `code`."""
     named: bool = False

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Failure, Message
 
 
@@ -25,9 +26,8 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     """A message that was acknowledged, and is stored until its call may run."""
 
     message: Message
-    socket: str
-    """`network.processor.socket`."""
-    queue: str
+    socket: QueueName
+    queue: QueueName
     """The queue that it came from."""
     reason: HoldReason
     since: datetime
@@ -44,7 +44,7 @@ class HeldCall(Struct, frozen=True, kw_only=True):
 class Place(Struct, frozen=True):
     """The row of a held call that a worker has taken."""
 
-    socket: str
+    socket: QueueName
     seq: int
     lease: str
     is_single: bool = False
@@ -55,7 +55,7 @@ class TakenCall(Struct, frozen=True):
     """A held call whose turn has come."""
 
     place: Place
-    queue: str
+    queue: QueueName
     message: Message
     starts: int
     """How often it was taken, and not returned: more than once if workers died."""
@@ -89,8 +89,7 @@ class HeldQuery(Struct, frozen=True):
 class HeldCount(Struct, frozen=True, kw_only=True):
     """The calls of a socket that are held for one reason, in one partition or in all."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     reason: HoldReason
     partition: str
     count: int

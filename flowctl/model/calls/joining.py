@@ -8,6 +8,7 @@ from datetime import datetime
 from msgspec import Struct, structs
 
 from flowctl.errors import Malformed
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls import tickets
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.field_paths import text_at
@@ -95,8 +96,7 @@ def join_field(path: str, value: Value, argument: str) -> str:
 class Slot(Struct, frozen=True, kw_only=True):
     """A value that waits in a join, or was used by the call that completed it."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     key: str
     """Key that combined values have in common: empty, a run, a `field_key`, or the call that scattered or forked."""
     argument: str
@@ -167,8 +167,7 @@ def tickets_of_values(
 class WaitingValues(Struct, frozen=True, kw_only=True):
     """The values that wait for one argument of a join."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     key: str
     argument: str
     count: int
@@ -180,8 +179,7 @@ class WaitingValues(Struct, frozen=True, kw_only=True):
 class IncompleteJoins(Struct, frozen=True, kw_only=True):
     """The joins and gathers of a socket that wait for a value."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     count: int
     oldest_at: datetime
 
@@ -189,8 +187,7 @@ class IncompleteJoins(Struct, frozen=True, kw_only=True):
 class Gathering(Struct, frozen=True, kw_only=True):
     """Progress of a gather."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     key: str
     """The plug and the call that scattered, separated by a colon."""
     arrived: int

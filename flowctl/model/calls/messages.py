@@ -10,6 +10,7 @@ from typing import Any
 from msgspec import UNSET, Struct, UnsetType, structs
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.durations import to_lifetime
@@ -308,7 +309,7 @@ _sender_attributes = _attribute_reader(
 class Outgoing(Struct, frozen=True, kw_only=True):
     """A message to publish to a queue; with a `delay` in seconds it becomes a `Timer` first."""
 
-    queue: str
+    queue: QueueName
     message: Message
     publisher: str = ""
     """In the outbox: the worker process that has written it, and publishes it unless it dies."""
@@ -322,7 +323,7 @@ class Outgoing(Struct, frozen=True, kw_only=True):
 class Timer(Struct, frozen=True):
     """A message that waits in the database until it is due."""
 
-    queue: str
+    queue: QueueName
     message: Message
     due_at: datetime
     place: int = 0

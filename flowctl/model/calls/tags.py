@@ -16,6 +16,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.calls.field_paths import canonical, find
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
@@ -45,7 +46,7 @@ class Match(NamedTuple):
 
     run_id: RunId
     network: str
-    socket: str
+    socket: SocketName
     """The socket that received the tag or the key."""
     at: datetime
     """When that was, or the end of its delay."""
@@ -76,7 +77,7 @@ class RunPlace(Struct, frozen=True):
 
     status: RunStatus
     network: str
-    socket: str
+    socket: SocketName
     call: str
     """Empty if its ID is not known."""
     detail: str
@@ -87,7 +88,7 @@ class FoundRun(Struct, frozen=True, kw_only=True):
 
     id: RunId
     network: str
-    socket: str
+    socket: SocketName
     """The first socket."""
     began_at: datetime | None
     calls: int
@@ -107,7 +108,7 @@ class KeyedCall(NamedTuple):
     """The call that an idempotency key would have started."""
 
     id: CallId
-    queue: str
+    queue: QueueName
     """Empty for a canvas, which is recorded when it is sent."""
 
 

@@ -6,6 +6,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.text.formatting import age, one_line, plural
 
@@ -45,8 +46,7 @@ class Wait(Struct, frozen=True, kw_only=True):
     """The calls of a socket that wait for one reason."""
 
     network: str
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     reason: str
     """A key of `REASONS`."""
     count: int

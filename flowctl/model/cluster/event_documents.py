@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpack
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE
@@ -83,7 +83,7 @@ def _of_attempt(event: Event, batch: Attempts, attempt: Attempt) -> Iterator[Eve
 
 def _emitted_document(event: Event) -> EventDocument:
     data = json.loads(event.note)
-    processor = processor_of(str(data["socket"]))
+    processor = processor_of(SocketName(str(data["socket"])))
     return {
         "at": _iso_of(event.at),
         "action": event.action,

@@ -8,6 +8,7 @@ from enum import StrEnum
 import msgspec
 from msgspec import Struct
 
+from flowctl.model.addresses import SocketName
 from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
@@ -132,8 +133,7 @@ class LongCall(Struct, frozen=True, kw_only=True):
     """A call that has been running for some seconds."""
 
     id: str
-    socket: str
-    """`processor.socket`."""
+    socket: SocketName
     since: datetime
     """When it started; for a stream, when it last moved."""
     line: str = ""

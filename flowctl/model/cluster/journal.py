@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.networks.flow import NetworkSpec, Task
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import Desired
@@ -73,8 +74,8 @@ def new_names(changed: Iterable[Difference]) -> dict[str, str]:
 class Shift(Struct, frozen=True, kw_only=True):
     """Messages that were moved from one queue to another."""
 
-    source: str
-    target: str
+    source: QueueName
+    target: QueueName
     ids: tuple[str, ...] = ()
     """IDs of the messages; empty means all messages in the target, which was created for them."""
 
@@ -120,8 +121,8 @@ class Entry(Struct, frozen=True, kw_only=True):
 class Trash(Struct, frozen=True, kw_only=True):
     """A queue of purged messages, kept until they expire."""
 
-    queue: str
-    origin: str
+    queue: QueueName
+    origin: QueueName
     at: datetime
     who: str
     entry: int

@@ -7,6 +7,7 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import CallReport, Resources
 from flowctl.model.ids import CallId
@@ -82,8 +83,7 @@ class Confirmation(Struct, frozen=True, kw_only=True):
 class Fire(Struct, frozen=True, kw_only=True):
     """A due time of a schedule that was processed."""
 
-    socket: str
-    """`network.processor.socket`."""
+    socket: QueueName
     due_at: datetime
     call_id: CallId
     """Empty if the run was skipped, or waits."""

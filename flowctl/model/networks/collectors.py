@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct, structs
 
-from flowctl.model.addresses import queue_of
+from flowctl.model.addresses import QueueName, SocketName, queue_of
 from flowctl.model.networks.flow import OnFailure, Plug, PlugKind, SocketSpec
 from flowctl.model.networks.naming import links_networks
 
@@ -22,7 +22,7 @@ class Collector(Struct, frozen=True, kw_only=True):
     name: str
     """The name of the plug of a gather; the ID of the socket of a join."""
     socket: str
-    queue: str
+    queue: QueueName
     """The queue that receives its absences: that of the plug of a gather, or of the socket of a join."""
     generator: str = ""
     """The socket whose values it gathers; empty for a join."""
@@ -41,7 +41,7 @@ class Way(Struct, frozen=True):
 
     source: str
     target: str
-    queue: str = ""
+    queue: QueueName = QueueName("")
 
 
 class Collectors(Struct, frozen=True):
@@ -187,7 +187,7 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
     for socket, some in inlets.items():
         arguments = frozenset(argument for _, argument in some)
         if len(arguments) > 1:
-            queue = queue_of(some[0][0].network, socket)
+            queue = queue_of(some[0][0].network, SocketName(socket))
             socket_id, spec = sockets[socket]
             join = Collector(
                 name=socket_id,
@@ -204,14 +204,14 @@ def _queues_before(
     plug: Plug, incoming: Mapping[str, Sequence[Way]], collector: Collector
 ) -> set[str]:
     """Return the queues from which messages reach a plug without passing the generator or the join again."""
-    queues = {plug.queue}
+    queues: set[str] = {plug.queue}
     seen = {collector.generator or collector.socket}
-    waiting = [plug.spec.source]
+    waiting: list[str] = [plug.spec.source]
     while waiting:
         if (socket := waiting.pop()) in seen:
             continue
         seen.add(socket)
-        queues.add(queue_of(plug.network, socket))
+        queues.add(queue_of(plug.network, SocketName(socket)))
         for way in incoming.get(socket, ()):
             queues.add(way.queue)
             waiting.append(way.source)

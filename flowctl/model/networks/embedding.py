@@ -34,9 +34,6 @@ class EntrySocket(Socket, frozen=True, kw_only=True):
     """The sockets whose results leave the network for such a value."""
 
 
-owner = processor_of
-
-
 def declared_spec(spec: NetworkSpec) -> NetworkSpec:
     """Return a network as its recipe declares it, without copies of other networks."""
     copies = {processor.name for processor in spec.processors if processor.original}

@@ -13,7 +13,14 @@ from typing import Annotated
 import msgspec
 from msgspec import Struct, structs
 
-from flowctl.model.addresses import Address, address_of, network_of
+from flowctl.model.addresses import (
+    Address,
+    QueueName,
+    SocketName,
+    SocketReference,
+    address_of,
+    network_of,
+)
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
@@ -187,7 +194,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         """Whether its calls wait in the database for their turn."""
         return bool(self.limit or self.fair or self.debounce)
 
-    def limit_name(self, queue: str) -> str:
+    def limit_name(self, queue: QueueName) -> str:
         """Return the name of its limit in all networks, given its queue; empty without a limit."""
         if self.limit is None:
             return ""
@@ -219,12 +226,12 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
     """A connection from a socket to another, or to one of its arguments."""
 
     source: Annotated[
-        str,
+        SocketReference,
         RecipeKey("Socket that sends, or NETWORK/SOCKET.", "end", name="from"),
         CommandOption(names="-s --source"),
     ]
     target: Annotated[
-        str,
+        SocketReference,
         RecipeKey("Socket that receives, or NETWORK/SOCKET.", "end", name="to"),
         CommandOption(names="-t --target"),
     ]
@@ -236,12 +243,12 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
         CommandOption("Parameter of the target that receives the value.", "-a --argument"),
     ] = ""
     gather: Annotated[
-        str,
+        SocketName,
         RecipeKey("Collect all results of one call of this socket into a list.", "address"),
         CommandOption(
             "Collect all results of one call of this generator into a list.", metavar="SOCKET"
         ),
-    ] = ""
+    ] = SocketName("")
     """A generator; the list is in the order of its values."""
     on_failure: Annotated[
         OnFailure | None,
@@ -503,8 +510,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """The ID of the rollout in which `spec` is the canary; empty if it has one version."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""
-    paused_sockets: tuple[str, ...] = ()
-    """Those of its sockets that a user has paused, as `processor.socket`."""
+    paused_sockets: tuple[SocketName, ...] = ()
+    """Those of its sockets that a user has paused."""
     lock: Lock | None = None
     """Its lock, or that of its network; only set in a `Topology`, and by `services.locks`."""
 
@@ -544,12 +551,13 @@ class Task(Struct, frozen=True, kw_only=True):
 
 
 class Socket(Record, frozen=True, kw_only=True):
-    """The record of a socket. `name` is `processor.socket`."""
+    """The record of a socket."""
 
+    name: SocketName
     network: str
     processor: str
     spec: SocketSpec
-    queue: str
+    queue: QueueName
     """The broker queue of direct calls."""
     timed_at: datetime
     """Start of its schedule; the intervals of `every` begin here."""
@@ -579,7 +587,7 @@ class Plug(Record, frozen=True, kw_only=True):
 
     network: str
     spec: PlugSpec
-    queue: str
+    queue: QueueName
 
     @property
     def address(self) -> Address:

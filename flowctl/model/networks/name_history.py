@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.model.addresses import DEAD, queue_prefix
+from flowctl.model.addresses import DEAD, QueueName, queue_prefix
 
 
 class NameChange(Struct, frozen=True, kw_only=True):
@@ -24,8 +24,8 @@ class NameChange(Struct, frozen=True, kw_only=True):
 
     seq: int
     at: datetime
-    old: str
-    new: str
+    old: QueueName
+    new: QueueName
     """Empty if another object took the name `old`."""
     keeps_keys: bool
     """Whether the object that has the name now was there before, with keys. False for renamings by 0.5.0."""
@@ -34,7 +34,7 @@ class NameChange(Struct, frozen=True, kw_only=True):
 class Span(NamedTuple):
     """A name and a period: after `since`, up to and including `until`. None is an open end."""
 
-    name: str
+    name: QueueName
     since: datetime | None = None
     until: datetime | None = None
 
@@ -62,8 +62,8 @@ def covers(whole: str, name: str) -> bool:
     return name in (whole, whole + DEAD)
 
 
-def _replaced(name: str, old: str, new: str) -> str:
-    return new + name[len(old) :] if covers(old, name) else name
+def _replaced(name: QueueName, old: QueueName, new: QueueName) -> QueueName:
+    return QueueName(new + name[len(old) :]) if covers(old, name) else name
 
 
 class NameHistory:
@@ -73,7 +73,7 @@ class NameHistory:
         self.changes = changes
         self.renamings = [change for change in changes if change.new]
 
-    def present(self, name: str, at: datetime | None = None) -> str:
+    def present(self, name: QueueName, at: datetime | None = None) -> QueueName:
         """Return the present name of the object that a name meant at a time, or means now.
 
         A name means its object also after a renaming, until another object takes it.
@@ -86,14 +86,14 @@ class NameHistory:
                 found = name
         return found
 
-    def meanings(self, name: str) -> list[str]:
+    def meanings(self, name: QueueName) -> list[QueueName]:
         """Return the present names of all objects that have had a name, the latest first."""
         taken = [
             change.at for change in self.changes if not change.new and covers(change.old, name)
         ]
         return list(dict.fromkeys(self.present(name, at) for at in [None, *reversed(taken)]))
 
-    def former(self, names: Iterable[str]) -> dict[str, tuple[str, datetime]]:
+    def former(self, names: Iterable[QueueName]) -> dict[QueueName, tuple[QueueName, datetime]]:
         """Return the names that still mean one of these objects, each with the present name and the time of its change."""
         present = set(names)
         return {
@@ -103,7 +103,7 @@ class NameHistory:
             if old not in present and self.present(old) == name
         }
 
-    def spans(self, name: str) -> list[Span]:
+    def spans(self, name: QueueName) -> list[Span]:
         """Return the names and periods under which the calls of a network, processor or socket are recorded.
 
         Those of a processor include the earlier calls of tasks that moved into it.
@@ -116,7 +116,7 @@ class NameHistory:
             *(span for span in found if not covers(name, span.name)),
         ]
 
-    def _periods(self, old: str, name: str) -> list[Span]:
+    def _periods(self, old: QueueName, name: QueueName) -> list[Span]:
         """Return the periods in which `old` meant the object that is now `name`, or one inside it."""
         taken = {change.at for change in self.changes if not change.new and covers(change.old, old)}
         return [
@@ -125,9 +125,9 @@ class NameHistory:
             if covers(name, self.present(old, until))
         ]
 
-    def _earlier(self, name: str) -> dict[str, datetime]:
+    def _earlier(self, name: QueueName) -> dict[QueueName, datetime]:
         """Return the names that an object or its parts may have had, each with the time of its last change."""
-        found: dict[str, datetime] = {}
+        found: dict[QueueName, datetime] = {}
         for change in reversed(self.renamings):
             for later in (name, *found):
                 if covers(change.new, later):
@@ -137,7 +137,7 @@ class NameHistory:
         found.pop(name, None)
         return found
 
-    def key_scope(self, name: str) -> str:
+    def key_scope(self, name: QueueName) -> str:
         """Return the text from which the IDs of calls with keys are derived: the first name of the object.
 
         If another object had that name before, a number distinguishes the two.

@@ -9,10 +9,8 @@ from collections.abc import Iterable
 
 from msgspec import structs
 
-from flowctl.model.addresses import DEAD as DEAD
-from flowctl.model.addresses import LEADER_QUEUE as LEADER_QUEUE
-from flowctl.model.addresses import TRASH as TRASH
 from flowctl.model.addresses import (
+    Address,
     QueueName,
     SocketName,
     has_network,
@@ -21,12 +19,6 @@ from flowctl.model.addresses import (
     queue_at,
     short_name_of,
 )
-from flowctl.model.addresses import dead_queue as dead_queue
-from flowctl.model.addresses import is_trash as is_trash
-from flowctl.model.addresses import parked_queue as parked_queue
-from flowctl.model.addresses import priority_queue as priority_queue
-from flowctl.model.addresses import socket_queue as socket_queue
-from flowctl.model.addresses import whole_queue as whole_queue
 from flowctl.model.networks.flow import Plug, PlugKind, PlugSpec
 
 LABEL_KEY = r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}"
@@ -129,8 +121,8 @@ def plug_queue(network: str, plug: PlugSpec) -> QueueName:
     >>> plug_queue("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
     'billing.price.total'
     """
-    if has_network(plug.target):
-        return queue_at(plug.target)
+    if leaves_network(plug):
+        return queue_at(Address(plug.target))
     return named_queue(network, plug_name(plug))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import PlugSpec
 
 
@@ -31,9 +31,14 @@ def waiting_cycle(
         if plug.queue.max_length or plug.source in streams
     ]
     named = (limits or {}).items()
-    ends += [(one, other) for one, name in named for other, same in named if name == same]
+    ends += [
+        (SocketName(one), SocketName(other))
+        for one, name in named
+        for other, same in named
+        if name == same
+    ]
     waits = [
-        PlugSpec(source=processor_of(source), target=processor_of(target))
+        PlugSpec(source=SocketName(processor_of(source)), target=SocketName(processor_of(target)))
         for source, target in ends
     ]
     return processor_of(start.source) in _below(waits, processor_of(start.target))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of, reference_to
 from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, Track
 from flowctl.model.networks.nodes import ProcessorType
@@ -48,7 +48,7 @@ def disturbed(changes: Changes) -> set[str]:
     """Return the existing processors that could not keep two sides after these changes."""
     added = {change.name for change in changes.of("processor", "add")}
     return {
-        processor_of(change.name)
+        processor_of(SocketName(change.name))
         for change in changes.changes
         if _is_shared(change) or (change.kind == "processor" and _has_new_code(change))
     } - added
@@ -60,7 +60,7 @@ def obstacles(changes: Changes, names: Collection[str]) -> Iterator[str]:
         owners = [change.name]
         if isinstance(plug := change.after or change.before, PlugSpec):
             owners = [plug.source, plug.target]
-        if not any(processor_of(owner) in names for owner in owners):
+        if not any(processor_of(reference_to(owner)) in names for owner in owners):
             continue
         if change.kind == "plug" or _is_shared(change):
             text = _describe(change, _SHARED.get(change.kind, change.fields))
@@ -91,7 +91,7 @@ def immediate(changes: Changes, names: Collection[str]) -> Iterator[str]:
             if fields or (change.edited and change.name not in names):
                 yield _describe(change, fields)
         elif change.kind in ("processor", "plug") or (
-            change.kind == "socket" and processor_of(change.name) not in whole
+            change.kind == "socket" and processor_of(SocketName(change.name)) not in whole
         ):
             yield _describe(change, change.fields)
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from flowctl import decoding
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.journal import Difference
 from flowctl.model.networks.locks import Lock
 from flowctl.model.synonyms import current_of
@@ -136,7 +136,7 @@ def renamed_text(names: Mapping[str, str]) -> str:
 
 
 def _owner(change: Change) -> str:
-    return processor_of(change.name)
+    return processor_of(SocketName(change.name))
 
 
 def replaces_executors(change: Change) -> bool:

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 
 from flowctl import decoding
 from flowctl.errors import Conflict
-from flowctl.model.addresses import processor_of, socket_name
+from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.cluster.journal import DesiredState, Difference, new_names, reversed_differences
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -320,7 +320,7 @@ def _differing_fields(old: Any, new: Any) -> tuple[str, ...]:
 
 def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
     """Return whether a change of a processor or socket needs new executors."""
-    owner = "processor", processor_of(key[1])
+    owner = "processor", processor_of(SocketName(key[1]))
     if key[0] not in {"processor", "socket"} or owner not in before or owner not in after:
         return False
     tasks = _tasks(before[owner]) ^ _tasks(after[owner])
@@ -349,7 +349,7 @@ def _desired_state(objects: _Objects) -> DesiredState | None:
         return None
     sockets: dict[str, list[SocketSpec]] = {name: [] for name in by_kind["processor"]}
     for name, socket in by_kind["socket"].items():
-        sockets.setdefault(processor_of(name), []).append(socket)
+        sockets.setdefault(processor_of(SocketName(name)), []).append(socket)
     (network,) = by_kind["network"].values()
     spec = structs.replace(
         network,

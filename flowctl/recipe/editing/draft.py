@@ -15,7 +15,7 @@ from msgspec import Struct, structs
 
 from flowctl import decoding
 from flowctl.errors import Conflict
-from flowctl.model.addresses import has_network, processor_of
+from flowctl.model.addresses import SocketName, has_network, processor_of, reference_to
 from flowctl.model.cluster.journal import DesiredState, Difference
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
@@ -209,7 +209,7 @@ def _merge(
             None if value is None else decoding.convert(value, TYPES[change.kind])
             for value in (change.before, change.after)
         )
-        owner = processor_of(change.name)
+        owner = processor_of(SocketName(change.name))
         if _clashes(present, was, became):
             clashes.append(structs.replace(change, before=was, after=present))
         elif change.kind == "socket" and became is not None and owner not in owners:
@@ -219,7 +219,7 @@ def _merge(
             gone = [
                 end
                 for end in _own_ends(became)
-                if end not in sockets and processor_of(end) not in users
+                if end not in sockets and processor_of(reference_to(end)) not in users
             ]
             if gone and is_undo:  # a plug does not return without its sockets
                 continue
@@ -291,7 +291,7 @@ def _count_by_kind(changes: Changes, action: Action, word: str) -> str:
         change.kind
         for change in changes.changes
         if change.action == action
-        and not (change.kind == "socket" and processor_of(change.name) in whole)
+        and not (change.kind == "socket" and processor_of(SocketName(change.name)) in whole)
     )
     kinds = [plural(counts[kind], kind) for kind in TYPES if counts[kind]]
     return f"{', '.join(kinds)} {word}" if kinds else ""

@@ -9,7 +9,13 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from flowctl.model.addresses import SocketName, processor_of, socket_name, split_socket
+from flowctl.model.addresses import (
+    SocketName,
+    processor_of,
+    reference_to,
+    socket_name,
+    split_socket,
+)
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import kept_name, plug_name
 from flowctl.model.networks.nodes import ProcessorType
@@ -58,7 +64,7 @@ def with_processor(network: NetworkSpec, spec: ProcessorSpec) -> NetworkSpec:
     sockets = {socket_name(spec.name, socket.name) for socket in spec.sockets}
 
     def is_there(end: str) -> bool:
-        return end in sockets or processor_of(end) != spec.name or bool(spec.network)
+        return end in sockets or processor_of(reference_to(end)) != spec.name or bool(spec.network)
 
     plugs = tuple(p for p in network.plugs if is_there(p.source) and is_there(p.target))
     return replace(network, processors=(*others, spec), plugs=plugs)

@@ -37,7 +37,7 @@ def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tu
     filled: dict[str, set[str]] = defaultdict(set)
     for plug in spec.plugs:
         filled[plug.target].add(plug.argument)
-    found = {}
+    found: dict[str, tuple[str, ...]] = {}
     for processor in spec.processors:
         for socket in processor.sockets:
             name = socket_name(processor.name, socket.name)

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import RecipeError
-from flowctl.model.addresses import has_network, processor_of, socket_name, split_socket
+from flowctl.model.addresses import SocketName, has_network, processor_of, socket_name, split_socket
 from flowctl.model.calls.canvas import (
     COMPLETE,
     DEEPEST,
@@ -172,7 +172,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         if processor.type in CANVASES:
             _check_sockets(processor, notes)
     inner = {
-        name: {processor_of(socket) for socket in _step_sockets(tree)} & trees.keys()
+        name: {processor_of(SocketName(socket)) for socket in _step_sockets(tree)} & trees.keys()
         for name, tree in trees.items()
     }
     for name, tree in trees.items():

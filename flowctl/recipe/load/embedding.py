@@ -12,7 +12,15 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from msgspec import json, structs
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import address_of, processor_of, short_name_of, socket_name
+from flowctl.model.addresses import (
+    SocketName,
+    SocketReference,
+    address_of,
+    processor_of,
+    reference_to,
+    short_name_of,
+    socket_name,
+)
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpec, ProcessorSpec
@@ -95,7 +103,7 @@ class OpenSockets:
         return sorted(
             name
             for name in passed - handled
-            if kind is PlugKind.ERROR or self._types[processor_of(name)] in senders
+            if kind is PlugKind.ERROR or self._types[processor_of(SocketName(name))] in senders
         )
 
     def strangers(
@@ -107,7 +115,7 @@ class OpenSockets:
         `shared` are expected, too. A value that a join combines with one of the entry has passed it.
         """
         exits = self.exit_sockets(entry, kind)
-        unexpected = set(self.entries) - {entry, *shared}
+        unexpected = set[str](self.entries) - {entry, *shared}
         origins = unexpected.intersection(others)
         if kind in _DECIDED:
             origins |= self._ways.requested(self._ways.after([entry, *shared]))
@@ -132,7 +140,7 @@ class Part:
 
     def processors(self, present: Mapping[str, ProcessorSpec]) -> Iterator[ProcessorSpec]:
         """Yield the copies; `present` are those that the database contains."""
-        names = {
+        names: dict[str, str] = {
             socket_name(processor.name, socket.name): self._here(
                 socket_name(processor.name, socket.name)
             )
@@ -177,7 +185,7 @@ class Part:
         name = plug_name(plug)
         # The name of a plug that gathers may begin with a former name of its source.
         source = (
-            socket_name(processor_of(name), short_name_of(plug.source))
+            socket_name(processor_of(SocketName(name)), short_name_of(plug.source))
             if plug.gather
             else plug.source
         )
@@ -213,7 +221,7 @@ class Part:
 
     def find(self, end: str, path: str, notes: Notes) -> str:
         """Return the open socket that the end of a plug means; report if there is not exactly one."""
-        name = short_name_of(end)
+        name = short_name_of(reference_to(end))
         found = self._open.find_sockets(name, self.user.open_sockets)
         if len(found) == 1:
             return found[0]
@@ -251,9 +259,9 @@ class Part:
 
     def entry(self, end: str) -> str:
         """Return the entry that the end of a plug means, by its name in its network; empty if it is none."""
-        name = short_name_of(end)
+        name = short_name_of(reference_to(end))
         found = self._open.find_sockets(name, self.user.open_sockets)
-        is_entry = processor_of(end) == self.user.name and len(found) == 1
+        is_entry = processor_of(reference_to(end)) == self.user.name and len(found) == 1
         return found[0] if is_entry and found[0] in self._open.entries else ""
 
     def used_entries(self, plugs: Sequence[PlugSpec], outside: Collection[str]) -> set[str]:
@@ -492,10 +500,12 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     Raises:
         NotFound: that network has no entry of this name, or several.
     """
-    user = next((item for item in spec.processors if item.name == processor_of(name)), None)
+    user = next(
+        (item for item in spec.processors if item.name == processor_of(SocketName(name))), None
+    )
     if user is None or not user.network:
         return None
-    sockets, own = _copied_sockets(spec, user.name), short_name_of(name)
+    sockets, own = _copied_sockets(spec, user.name), short_name_of(SocketName(name))
     others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
     found = sockets.find_sockets(own, others) if own else sockets.entries
     found = [socket for socket in found if socket in sockets.entries]
@@ -505,7 +515,7 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     return found[0], tuple(sockets.exit_sockets(found[0]))
 
 
-def exits(spec: NetworkSpec, socket: str) -> tuple[str, ...] | None:
+def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
     """Return the sockets whose results leave a copied network for values that enter by `socket`.
 
     None if values do not enter such a network by it.

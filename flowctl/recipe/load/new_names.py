@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import structs
 
-from flowctl.model.addresses import address_prefix, socket_prefix, with_processor
+from flowctl.model.addresses import SocketName, address_prefix, socket_prefix, with_processor
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.naming import plug_name
@@ -122,4 +122,4 @@ def in_turn(names: Mapping[str, str], used: Iterable[str]) -> dict[str, str]:
 
 def renamed_socket(name: str, old: str, new: str) -> str:
     """Return the address of a socket; those of other processors and networks are kept."""
-    return with_processor(name, new) if name.startswith(socket_prefix(old)) else name
+    return with_processor(SocketName(name), new) if name.startswith(socket_prefix(old)) else name

@@ -84,7 +84,7 @@ def _check_processor(
     processor: ProcessorSpec, module: Module, notes: Notes
 ) -> Mapping[str, Function]:
     """Report unknown functions; return those of the sockets."""
-    found = {}
+    found: dict[str, Function] = {}
     for socket in processor.sockets:
         path = f"processors.{processor.name}.sockets.{socket.name}"
         places = [("task", socket.task)] if socket.task else []

@@ -6,6 +6,8 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from flowctl.model.addresses import (
+    SocketName,
+    SocketReference,
     dead_queue,
     has_network,
     named_queue,
@@ -32,7 +34,9 @@ Placed = Sequence[tuple[str, PlugSpec]]
 
 def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     """Report invalid plugs."""
-    sockets = {socket_name(p.name, s.name): None for p in spec.processors for s in p.sockets}
+    sockets: dict[str, None] = {
+        socket_name(p.name, s.name): None for p in spec.processors for s in p.sockets
+    }
     # `embedding` checks the sockets of other networks, and the ways through them.
     networks = {processor.name for processor in spec.processors if processor.network}
     ends = (end for _, plug in placed for end in (plug.source, plug.target, plug.gather))
@@ -53,7 +57,11 @@ def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
         if plug.on_failure and not plug.gather:
             remedy = "add gather, or remove on_failure; `on: error` forwards failures"
             notes.add(f"{path}.on_failure", "on_failure needs gather", remedy)
-        if plug.gather and (join := joins.get(plug.target)) and (join.field or join.timeout):
+        if (
+            plug.gather
+            and (join := joins.get(SocketName(plug.target)))
+            and (join.field or join.timeout)
+        ):
             message = f"{plug.target} has a join by a field or with a timeout, which gathers do not follow"
             notes.add(f"{path}.gather", message, "gather at another socket, and plug that one in")
 
@@ -99,7 +107,9 @@ def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
         notes.add(f"{path}.queue", message, f"write its limits in the recipe of {network}")
 
 
-def _report_missing(path: str, end: str, sockets: Mapping[str, None], notes: Notes) -> None:
+def _report_missing(
+    path: str, end: SocketReference, sockets: Mapping[str, None], notes: Notes
+) -> None:
     processor = processor_of(end)
     if near := notes.near(end, sockets):
         hint = f'did you mean "{near}"?'

@@ -8,7 +8,7 @@ from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from typing import Any
 
-from flowctl.model.addresses import split_socket
+from flowctl.model.addresses import SocketName, split_socket
 from flowctl.recipe.load.comments import Comments
 from flowctl.recipe.pyfi.section import Section
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
@@ -49,7 +49,7 @@ class ConversionDraft:
 
     def function(self, address: str) -> Function | None:
         """Return the function of a socket, if its code can be read here."""
-        processor, socket = split_socket(address)
+        processor, socket = split_socket(SocketName(address))
         values = self.processors[processor]
         text = self.read_code(values["source"])
         if text is None:

@@ -19,6 +19,7 @@ from keyword import iskeyword
 from typing import Any
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 
 _ADDRESS = re.compile(r"([\w-]+/)?[A-Za-z][\w-]*\.[A-Za-z][\w-]*", re.ASCII)
@@ -85,7 +86,7 @@ def _node(found: ast.expr) -> Node:
         return Parallel(branches=_nodes(found.elts))
     if isinstance(found, ast.Call):
         return _call(found)
-    return Step(socket=_socket(found))
+    return Step(socket=reference_to(_socket(found)))
 
 
 def _chain(found: ast.expr) -> list[Node]:
@@ -121,7 +122,7 @@ def _call(found: ast.Call) -> Node:
     named = {_name(keyword): _value(keyword.value) for keyword in found.keywords}
     args = [_value(argument) for argument in found.args]
     return Step(
-        socket=_socket(found.func),
+        socket=reference_to(_socket(found.func)),
         args=_json(args) if args else "",
         named=_json(named) if named else "",
     )

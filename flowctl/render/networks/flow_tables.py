@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import address_of, short_name_of
 from flowctl.model.networks.flow import (
     Plug,
     PlugKind,
@@ -57,7 +58,7 @@ PAUSED = Field("paused", show=lambda paused, _now: "yes" if paused else NOTHING,
 PAUSED_SOCKETS = Field(
     "paused_sockets",
     lambda processor: list(processor.paused_sockets),
-    lambda names, _now: first_of([name.partition(".")[2] for name in names]) if names else NOTHING,
+    lambda names, _now: first_of([short_name_of(name) for name in names]) if names else NOTHING,
     wide=True,
     title="PAUSED",
 )
@@ -257,11 +258,7 @@ def processor_sheet(
 ) -> Sheet:
     """Return everything about one processor; `newer` is a later version in the library, or 0."""
     spec = processor.spec
-    hint = (
-        f" (version {newer} exists: flowctl library update {processor.network}/{processor.name})"
-        if newer
-        else ""
-    )
+    hint = f" (version {newer} exists: flowctl library update {processor.address})" if newer else ""
     more = {
         "requirements": ", ".join(spec.requirements),
         "env": ", ".join(spec.env),
@@ -274,7 +271,7 @@ def processor_sheet(
         "memory": size(spec.memory) if spec.memory else "",
         "reserved memory": size(spec.resources.memory) if spec.resources.memory else "",
         "reserved GPUs": str(spec.resources.gpu) if spec.resources.gpu else "",
-        "copy of": f"{spec.original.network}/{spec.original.name}" if spec.original else "",
+        "copy of": address_of(spec.original.network, spec.original.name) if spec.original else "",
         "library": f"{spec.library}{hint}",
         "group": spec.group,
         "description": spec.description,
@@ -336,7 +333,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
     address = f"POST {path}" if path else "the address needs the right send"
     added = [("webhook", address), ("signature", signature)]
     if path == PATH + socket.id and not secrets:
-        remedy = f"flowctl update socket {socket.network}/{socket.name} --new-address"
+        remedy = f"flowctl update socket {socket.address} --new-address"
         added.append(
             ("warning", f"accounts without the right send could read this address: {remedy}")
         )

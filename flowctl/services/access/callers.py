@@ -8,7 +8,7 @@ from typing import TypeVar
 from msgspec import structs
 
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import network_in
+from flowctl.model.addresses import Address, network_in
 from flowctl.model.cluster.access import Account, Role, Token
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
@@ -38,5 +38,5 @@ def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
 
 
 def _with_sockets(login: Login, sockets: Sequence[str]) -> Login:
-    networks = dict.fromkeys(network_in(name) for name in sockets)
+    networks = dict.fromkeys(network_in(Address(name)) for name in sockets)
     return structs.replace(login, sockets=tuple(dict.fromkeys(sockets)), networks=tuple(networks))

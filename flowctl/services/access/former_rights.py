@@ -8,6 +8,7 @@ from __future__ import annotations
 from msgspec import structs
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import address_prefix
 from flowctl.model.cluster.access import Account, Right
 from flowctl.services import change_log
 from flowctl.services.access import accounts
@@ -90,7 +91,7 @@ def _remove(control: Control, network: str) -> list[Account]:
 
 def _without(login: Login, network: str) -> Login:
     networks = tuple(name for name in login.networks if name != network)
-    sockets = tuple(name for name in login.sockets if not name.startswith(f"{network}/"))
+    sockets = tuple(name for name in login.sockets if not name.startswith(address_prefix(network)))
     if not networks:
         networks = (network + _DELETED,)
         sockets = tuple(name.replace("/", f"{_DELETED}/", 1) for name in login.sockets)

@@ -19,7 +19,7 @@ from flowctl.errors import (
     StateDenied,
     StateUnavailable,
 )
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at, unread
@@ -385,7 +385,9 @@ def refuse_unrecorded(control: Control, socket: Socket) -> None:
             the socket is an entry of.
     """
     exits = socket.exits if isinstance(socket, EntrySocket) else ()
-    for name in dict.fromkeys((socket.processor, *map(processor_of, exits))):
+    for name in dict.fromkeys(
+        (socket.processor, *(processor_of(SocketName(end)) for end in exits))
+    ):
         track = control.store.flows.processor(name, socket.network).spec.track
         if track is not Track.ALL:
             raise Refused(

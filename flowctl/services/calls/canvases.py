@@ -20,6 +20,7 @@ from flowctl.errors import (
     StateUnavailable,
     Unavailable,
 )
+from flowctl.model.addresses import SocketName, address_of, has_network, queue_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     DEEPEST,
@@ -211,7 +212,7 @@ def _launch(canvas: Canvas, value: Value, now: datetime) -> Finished:
         run_id=RunId(canvas.run_id),
         parent="",
         network=canvas.network,
-        socket=canvas.name,
+        socket=SocketName(canvas.name),
         plug="",
         argument="",
         status=CallStatus.WAITING,
@@ -299,17 +300,17 @@ def resolve_canvas(
             )
     homes = {socket.network for socket in found.values()}
     if network and network not in homes:  # the sender may know a former name
-        network = control.store.renaming.history().present(f"{network}.").removesuffix(".")
+        network = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
     home = network or (homes.pop() if len(homes) == 1 else object_names.the_network(control))
-    named = {
-        name: socket.name if socket.network == home else f"{socket.network}/{socket.name}"
+    named: dict[str, str] = {
+        name: socket.name if socket.network == home else socket.address
         for name, socket in found.items()
     }
     return rename_sockets(program, named), home, list(found.values())
 
 
 def _address(name: str, network: str) -> str:
-    return f"{network}/{name}" if network and "/" not in name else name
+    return address_of(network, name) if network and not has_network(name) else name
 
 
 def check(program: Node) -> None:

@@ -11,6 +11,7 @@ from fnmatch import fnmatch
 from typing import Any, NamedTuple
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Deployment
@@ -83,7 +84,7 @@ def purge(control: Control, network: str, queue: str) -> int:
 def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
     """Return the calls that a task has or may get, except those that have ended."""
     traffic = control.store.traffic
-    former = control.store.renaming.history().former([f"{network}."])
+    former = control.store.renaming.history().former([queue_prefix(network)])
     names = [network, *(name.removesuffix(".") for name in former)]
     ids = {own_call_id(name, task_id) for name in names}
     sends = [send for own in ids for send in traffic.entries.members(network, sends_id(own))]

@@ -8,12 +8,12 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from flowctl.errors import BrokerUnavailable, NotFound, StateDenied
-from flowctl.model.addresses import dead_queue, processor_of
+from flowctl.model.addresses import SocketName, dead_queue, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import CallSample, Explanation, SampledCall
 from flowctl.model.calls.messages import Failure
-from flowctl.model.networks.flow import Track
+from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
@@ -84,7 +84,9 @@ def _group(
 
 
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
-    sockets = {dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)}
+    sockets: dict[str, Socket] = {
+        dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)
+    }
     try:
         depths = backlog.due_depths(control, list(sockets))
     except BrokerUnavailable:
@@ -144,7 +146,7 @@ def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation],
 def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilter) -> Explanation:
     """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
     network, socket, exception = kind
-    processor = processor_of(socket)
+    processor = processor_of(SocketName(socket))
     which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
     draw = control.store.call_samples.draw
     bad = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from math import inf
 
 from flowctl.errors import NotFound, Unavailable
+from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId, is_id
@@ -39,7 +40,10 @@ class MissingCall:
         if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
             return None
         return Answer(
-            id=self._ids[-1], socket=self._socket, status=CallStatus.CANCELLED, failure=_CANCELLED
+            id=self._ids[-1],
+            socket=SocketName(self._socket),
+            status=CallStatus.CANCELLED,
+            failure=_CANCELLED,
         )
 
     def outcome(self, control: Control) -> Answer | None:

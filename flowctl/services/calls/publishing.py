@@ -22,6 +22,7 @@ from flowctl.errors import (
     Unavailable,
     Unsynced,
 )
+from flowctl.model.addresses import network_of
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.access import DAEMONS, LIMITED, Right, Role
 from flowctl.model.networks.flow import Socket
@@ -183,7 +184,7 @@ def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
         with needing_database(control, "a delay"), committing(ids):
             control.store.timers.add(outgoing)
     except StateDenied:
-        _refuse_without_right(control, queues.network_of(outgoing[0].queue))
+        _refuse_without_right(control, network_of(outgoing[0].queue))
         raise
 
 

@@ -13,7 +13,7 @@ from msgspec import Struct, structs
 
 from flowctl.broker.base import QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
-from flowctl.model.addresses import is_trash, network_of, queue_prefix
+from flowctl.model.addresses import QueueName, is_trash, network_of, queue_prefix
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
@@ -92,7 +92,7 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
         text = _describe_held(control, held)
         return QueuedCall(call=waits.call_of_held(held), waits=text, given=given)
     message = Message.first(CallId(name), Value(b"", ""))
-    place = QueuePosition(queue=queue, message=message, delivered=True)
+    place = QueuePosition(queue=QueueName(queue), message=message, delivered=True)
     return structs.replace(_describe_queued(control, place, None), given=None)
 
 

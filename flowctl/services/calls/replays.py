@@ -16,7 +16,7 @@ from itertools import islice
 from msgspec import Struct, structs
 
 from flowctl.errors import PublishFailed, Refused
-from flowctl.model.addresses import dead_queue, queue_of
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import CallFilter
@@ -155,10 +155,14 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     }
     since, until, found = which.filter.since, which.filter.until, []
     for dead, depth in backlog.due_depths(control, sockets).items():
-        letters = queues.all_messages(control, dead) if depth.ready else []
+        letters = queues.all_messages(control, QueueName(dead)) if depth.ready else []
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
         recorded = {call.id for call in ended}
-        found += [_failed(sockets[dead], letter) for letter in letters if letter.id not in recorded]
+        found += [
+            _failed(sockets[QueueName(dead)], letter)
+            for letter in letters
+            if letter.id not in recorded
+        ]
     if which.filter.tags and found:
         runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
         found = [call for call in found if call.run_id in runs]
@@ -483,9 +487,9 @@ def _not_in_recipe(call: Call) -> Refused:
     )
 
 
-def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
+def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, SocketName], list[Call]]:
     """Return calls by the present network and name of their socket, which may be removed."""
-    grouped: dict[tuple[str, str], list[Call]] = {}
+    grouped: dict[tuple[str, SocketName], list[Call]] = {}
     present = renamed_queues.present_sockets(control, calls)
     for call in calls:
         if not _is_pattern(call):
@@ -493,7 +497,7 @@ def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], 
     return grouped
 
 
-def dead_letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message]:
+def dead_letters(control: Control, dead: QueueName, chosen: Set[str]) -> dict[str, Message]:
     """Return the dead letters of a socket, by id, the oldest first.
 
     A failure is recorded before its dead letter is published, so this waits for those of the chosen calls.
@@ -583,7 +587,7 @@ def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
 
 def _send(control: Control, socket: Socket, message: Message, queue: str = "") -> None:
     queues.declare(control, queues.socket_specs(socket))
-    outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
+    outgoing = [Outgoing(queue=QueueName(queue or socket.queue), message=message)]
     try:
         control.broker.publish(outgoing)
     except PublishFailed as error:

@@ -6,10 +6,10 @@ If the value entered a network that is used as a processor, the result is the fi
 from __future__ import annotations
 
 from flowctl.errors import NotFound
+from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.ids import CallId
-from flowctl.model.networks.embedding import owner
 from flowctl.services.calls import calls
 from flowctl.services.calls.outcomes import on_record
 from flowctl.services.calls.replies import PendingCall, PendingNetwork
@@ -62,7 +62,7 @@ def recorded_outcome(control: Control, call: Call) -> Answer:
 
 def _pending_network(control: Control, call: Call) -> PendingNetwork | None:
     """Return the pending call of a network that a call began, if it did."""
-    if "-" not in owner(call.socket):  # a copy has a name such as `vat-rate`
+    if "-" not in processor_of(call.socket):  # a copy has a name such as `vat-rate`
         return None
     from flowctl.services.networks import embedded  # loads the grammar of recipes
 

@@ -12,7 +12,15 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from flowctl.errors import Denied, NotFound, Refused, StateDenied, Unavailable
-from flowctl.model.addresses import place_of, processor_of, queue_of, socket_queue, split_queue
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    place_of,
+    processor_of,
+    queue_of,
+    socket_queue,
+    split_queue,
+)
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE, place_id
@@ -223,7 +231,7 @@ def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
     )
 
 
-def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, str]]:
+def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, SocketName]]:
     """Return the networks and sockets for which the `missing_calls` of a run wait; none if they will stay missing."""
     names, now = _next_queues(control, found), control.clock.now()
     ends = [(now - call.finished_at).total_seconds() for call in found if call.finished_at]
@@ -241,7 +249,7 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, s
     if not any(call.failure for call in found):
         plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
     unused = [plug for plug in plugs if plug.name not in used]
-    others = [split_queue(name) for name in names if name.endswith(f".{COMPLETE}")]
+    others = [split_queue(QueueName(name)) for name in names if name.endswith(f".{COMPLETE}")]
     return sorted(
         {target_place(plug.network, plug.spec) for plug in unused or plugs} or set(others)
     )
@@ -263,7 +271,7 @@ def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> 
     if stored_calls.holds_run(control, found[0].run_id):
         return True
     # An open composition returns to the name that its task had at its start.
-    names = names | control.store.renaming.history().former(names).keys()
+    names = names | control.store.renaming.history().former(map(QueueName, names)).keys()
     owners = set(stored_calls.unsent_owners(control, names).values())
     if any(call.id in owners for call in found):
         return True
@@ -280,7 +288,7 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
     }
 
     def is_recorded(network: str, socket: str) -> bool:
-        spec = specs.get((network, processor_of(socket)))
+        spec = specs.get((network, processor_of(SocketName(socket))))
         return spec is not None and spec.track is Track.ALL
 
     plugs = [plug for plug in flows.plugs() if _source_place(plug) in senders]
@@ -289,7 +297,7 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
         # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
         used = {call.plug for call in found}
         recorded = [plug for plug in recorded if plug.name not in used]
-    processors = {(network, processor_of(socket)) for network, socket in senders}
+    processors = {(network, processor_of(SocketName(socket))) for network, socket in senders}
     canvases = [place for place in processors & specs.keys() if specs[place].canvas]
     ends = {socket_queue(*place, COMPLETE) for place in canvases}
     composing = renamed_queues.present_sockets(control, _composing(found)).values()

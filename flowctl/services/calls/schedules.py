@@ -9,6 +9,7 @@ from datetime import datetime
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import address_of_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId
@@ -153,7 +154,7 @@ def due_of(control: Control, call: Call) -> str:
             if not first.replays:
                 return ""
             call = control.store.traffic.calls.get(first.replays)
-        socket = sockets.find(control, fired.socket.replace(".", "/", 1))
+        socket = sockets.find(control, address_of_queue(fired.socket))
         return due_text(socket.spec.schedule or Schedule(), fired.due_at)
     return ""
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from flowctl.errors import NotFound, Refused
+from flowctl.model.addresses import processor_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.planning import socket_state
@@ -37,7 +38,7 @@ class StallWatch:
             with suppress(NotFound):
                 call = queued.find(self._control, call_id).call
                 if call.status in (CallStatus.QUEUED, CallStatus.RETRYING):
-                    return [(call.network, call.socket.partition(".")[0])]
+                    return [(call.network, processor_of(call.socket))]
             return []
 
         self.check(places)
@@ -59,7 +60,7 @@ class StallWatch:
             if processor.id in before:
                 raise Refused(
                     f"the call stays queued: {health.check_desired(processor).sentence}",
-                    remedy=f"flowctl why {processor.network}/{processor.name}",
+                    remedy=f"flowctl why {processor.address}",
                 )
 
     def _unable_processors(self) -> list[Processor]:

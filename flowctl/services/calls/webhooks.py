@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from flowctl.errors import InvalidInput, Misconfigured, NotFound, Refused, TooLarge
+from flowctl.model.addresses import address_of
 from flowctl.model.calls import field_paths, webhook_signatures
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -106,7 +107,7 @@ def signing_secrets(keys: PrivateKeys, socket: Socket, of_network: Sequence[Secr
     names = _webhook(socket).secrets()
     stored = {secret.name: secret for secret in of_network}
     if not (found := [stored[name] for name in names if name in stored]):
-        name = f"{socket.network}/{names[0]}"
+        name = address_of(socket.network, names[0])
         raise Misconfigured(f"secret {name} has no value", remedy=f"flowctl secret set {name}")
     try:
         return list(map(keys.decrypt, found))
@@ -162,7 +163,7 @@ def _value(socket: Socket, body: bytes, content_type: str) -> Payload:
     def read_json(text: str | bytes) -> Payload:
         whole = json_text.with_whole_characters(text)
         if whole != text and not webhook.raw:
-            name = f"{socket.network}/{socket.name}"
+            name = socket.address
             _log.warning("webhook %s: half a character in a delivery became U+FFFD", name)
         return calls.json_payload(whole)
 

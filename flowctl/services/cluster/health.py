@@ -9,6 +9,7 @@ from functools import partial
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused, StateDenied
+from flowctl.model.addresses import Address, SocketName, has_network, processor_of, split_address
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
@@ -270,9 +271,9 @@ def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
     for processor in found:
         names[processor.network].add(processor.name)
     for plug in [plug for network in names for plug in control.store.flows.plugs(network)]:
-        if "/" in plug.spec.source:
-            network, _, socket = plug.spec.source.partition("/")
-            names[network].add(socket.partition(".")[0])
+        if has_network(plug.spec.source):
+            network, socket = split_address(Address(plug.spec.source))
+            names[network].add(processor_of(SocketName(socket)))
     reports = control.store.worker_reports
     return [name for network in names for name in reports.with_old_plugs(network, names[network])]
 
@@ -311,7 +312,7 @@ def _add_missing_daemon(
 def unserved_reason(control: Control, network: str, name: str) -> str:
     """Return why the calls of a processor, or of `processor.socket`, are not executed now; empty if they are."""
     try:
-        found = control.store.flows.processor(name.partition(".")[0], network)
+        found = control.store.flows.processor(processor_of(SocketName(name)), network)
         if request := socket_state.main_obstacle(found, name, among=socket_state.BESIDE_STATUS):
             return request.finding.text
         found = live(control, found)
@@ -328,7 +329,7 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
 def consumer_of(control: Control, queue: str) -> tuple[str, str]:
     """Return the network and name of the processor that consumes a queue; empty if there is none."""
     network, socket = _target_of(control, queue)
-    return network, socket.partition(".")[0]
+    return network, processor_of(SocketName(socket))
 
 
 def _target_of(control: Control, queue: str) -> tuple[str, str]:

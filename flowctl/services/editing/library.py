@@ -16,7 +16,13 @@ from msgspec.structs import fields, replace
 
 from flowctl import recipe as recipe_package
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
-from flowctl.model.addresses import address_of, processor_of, with_processor
+from flowctl.model.addresses import (
+    SocketName,
+    SocketReference,
+    address_of,
+    processor_of,
+    with_processor,
+)
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Processor, ProcessorSpec, SourceKind
 from flowctl.model.networks.library import LibraryEntry, Origin, Outdated, origin
@@ -289,7 +295,10 @@ def _rename(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
     source = no_source(name) if is_without_code(spec) else spec.source
     canvas = spec.canvas
     if canvas:
-        sockets = {socket: _address(socket, names) for socket in canvases.called_sockets([spec])}
+        sockets = {
+            socket: _address(SocketName(socket), names)
+            for socket in canvases.called_sockets([spec])
+        }
         canvas = expression.write(canvases.rename_sockets(expression.read(canvas), sockets))
     return replace(spec, name=name, source=source, canvas=canvas)
 
@@ -302,7 +311,7 @@ def _replug(plug: PlugSpec, names: Mapping[str, str], used: set[str]) -> PlugSpe
     return replace(plug, **ends, name=free if plug.name else "")
 
 
-def _address(socket: str, names: Mapping[str, str]) -> str:
+def _address(socket: SocketReference, names: Mapping[str, str]) -> str:
     processor = processor_of(socket)
     return with_processor(socket, names.get(processor, processor))
 

@@ -8,8 +8,9 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from flowctl.broker.base import QueueSpec
+from flowctl.model.addresses import dead_queue, processor_of
 from flowctl.model.networks.flow import Plug, Processor, Socket
-from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.model.networks.naming import with_queue
 from flowctl.planning import socket_state
 from flowctl.services.control import Control
 from flowctl.services.queues.queues import specs_of
@@ -70,11 +71,13 @@ class FlowCache:
     def _read(self, revision: int) -> CachedFlows:
         flows = self._store.flows
         processors, sockets, plugs = flows.processors(), flows.sockets(), flows.plugs()
-        consumers = {socket.queue: (socket.network, socket.processor) for socket in sockets}
-        targets = {socket.queue: socket.name for socket in sockets}
+        consumers: dict[str, tuple[str, str]] = {
+            socket.queue: (socket.network, socket.processor) for socket in sockets
+        }
+        targets: dict[str, str] = {socket.queue: socket.name for socket in sockets}
         for plug in with_queue(plugs):
             targets[plug.queue] = plug.spec.target
-            consumers[plug.queue] = (plug.network, plug.spec.target.partition(".")[0])
+            consumers[plug.queue] = (plug.network, processor_of(plug.spec.target))
         dead = {dead_queue(socket.queue): consumers[socket.queue] for socket in sockets}
         return CachedFlows(
             revision=revision,

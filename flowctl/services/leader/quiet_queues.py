@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 
 from flowctl.broker.base import Depth
+from flowctl.model.addresses import DEAD
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.services.leader.flow_cache import CachedFlows

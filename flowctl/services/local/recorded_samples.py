@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from flowctl.errors import Misconfigured, NotFound, TooLarge
-from flowctl.model.addresses import processor_of, socket_name
+from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, ComparedCall, Effect
@@ -41,7 +41,7 @@ def choose(
     samples = [
         control.store.call_samples.draw(
             CallFilter(
-                network=network, processor=processor_of(name), socket=name, since=since,
+                network=network, processor=processor_of(SocketName(name)), socket=name, since=since,
                 status=(CallStatus.FINISHED, CallStatus.FAILED),
             ),
             size,
@@ -78,7 +78,7 @@ class SampleWriter:
             for item in applied.processors
             for own in item.sockets
         }
-        self._is_stream = specs[socket].stream
+        self._is_stream = specs[SocketName(socket)].stream
         self._has_schedules = any(own.schedule for own in specs.values())
         self._bytes = 0
         self._copied: set[str] = set()
@@ -101,7 +101,7 @@ class SampleWriter:
                         continue
                     untried.append(
                         CallFinding(
-                            socket=self._socket, call=call.id, input="", effect=Effect.UNTRIED,
+                            socket=SocketName(self._socket), call=call.id, input="", effect=Effect.UNTRIED,
                             reason=found,
                         )
                     )  # fmt: skip

@@ -17,7 +17,7 @@ from msgspec import Struct, structs
 from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, TimedOut
-from flowctl.model.addresses import address_of, socket_name, socket_of
+from flowctl.model.addresses import QueueName, address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
@@ -194,7 +194,7 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
     """
     plugs = inner_plugs(spec)
     fed = {feed.socket for feed in given} | {plug.target for plug in plugs}
-    feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+    feeding: set[str] = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
     patterns = [processor_spec.name for processor_spec in spec.processors if processor_spec.canvas]
     fed |= {socket_name(name, COMPLETE) for name in patterns if socket_name(name, START) in fed}
     feeding |= canvases.called_sockets(spec.processors) - fed
@@ -360,7 +360,7 @@ def read_results(
         results={name: found for name, found in results.items() if found},
         failures=tuple(failures),
         omitted=tuple(call for call in recorded if call.is_omitted),
-        undecided={socket_of(socket): count for socket, count in held.items()},
+        undecided={socket_of(QueueName(socket)): count for socket, count in held.items()},
         seconds=seconds,
     )
 

@@ -13,6 +13,7 @@ from msgspec import Struct, structs
 from msgspec.structs import replace
 
 from flowctl.errors import StateDenied
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import RESULT_PLUG, Payload
@@ -159,7 +160,7 @@ def known_inputs(control: Control, network: str, socket: str) -> list[KnownInput
     return [*waiting, *_recorded_inputs(control, network, socket)]
 
 
-def _queued_inputs(control: Control, queue: str, argument: str) -> list[KnownInput]:
+def _queued_inputs(control: Control, queue: QueueName, argument: str) -> list[KnownInput]:
     return [
         KnownInput(
             id=message.id,

@@ -7,9 +7,22 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from flowctl.errors import BrokerUnavailable, Conflict, Refused
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    SocketReference,
+    address_of,
+    dead_queue,
+    named_queue,
+    processor_of,
+    queue_of,
+    socket_name,
+    split_queue,
+    with_processor,
+)
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
-from flowctl.model.networks.naming import dead_queue, leaves_network, plug_queue, socket_queue
+from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
 from flowctl.planning import socket_state
@@ -50,7 +63,8 @@ def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
         for processor in control.store.flows.processors(changes.network)
     }
     for old, new in moved.items():
-        source, target = old.partition(".")[0], new.partition(".")[0]
+        source = processor_of(SocketName(old))
+        target = processor_of(SocketName(new))
         suspension = suspensions.get(source)
         if suspension and not suspensions.get(target):
             yield (
@@ -68,10 +82,10 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
     for socket in control.store.flows.sockets(changes.network):
         if not socket.paused:
             continue
-        name = f"{changes.names.get(socket.processor, socket.processor)}.{socket.spec.name}"
+        name = socket_name(changes.names.get(socket.processor, socket.processor), socket.spec.name)
         if name not in removed:
-            name = new_names.get(name, name)
-            yield f"{name} stays paused: flowctl resume {changes.network}/{name}"
+            name = SocketName(new_names.get(name, name))
+            yield f"{name} stays paused: flowctl resume {address_of(changes.network, name)}"
         elif changes.of("socket", "add"):
             yield f"{name} is paused, and its pause ends with it: the added sockets will run their calls"
         else:
@@ -88,7 +102,7 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
             continue
         if before.priority == after.priority:
             continue
-        name = _present_queue(changes, f"{changes.network}.{change.name}")
+        name = _present_queue(changes, named_queue(changes.network, change.name))
         plugs = control.store.flows.plugs(changes.network)
         own = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
         if count := sum(depth.ready for depth in backlog.due_depths(control, own).values()):
@@ -106,7 +120,7 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
         if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
             if _rule(before) == _rule(after):
                 continue
-            socket = _present_queue(changes, f"{changes.network}.{change.name}")
+            socket = _present_queue(changes, named_queue(changes.network, change.name))
             if count := sum(pile.count for pile in joins.piles(socket=socket)):
                 yield (
                     f"the join of {change.name} gets another rule while it holds"
@@ -116,7 +130,7 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
         elif isinstance(before, PlugSpec) and before.gather:
             if isinstance(after, PlugSpec) and after.gather:
                 continue
-            socket = _present_queue(changes, f"{changes.network}.{before.target}")
+            socket = _present_queue(changes, queue_of(changes.network, SocketName(before.target)))
             keys = [gathering.key for gathering in joins.gatherings(socket=socket)]
             if count := sum(key.startswith(f"{change.name}:") for key in keys):
                 yield (
@@ -140,19 +154,19 @@ def _with_copies(control: Control, changes: Changes) -> Changes:
 
 def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[str]:
     """Return the queues that have no consumer after these changes."""
-    renamed = {f"{changes.network}.{name}" for name in renames(changes, target)}
+    renamed = {named_queue(changes.network, name) for name in renames(changes, target)}
     renamed |= set(map(dead_queue, renamed))
     names = [
         name for change in changes.changes for name in _queues_abandoned_by(changes.network, change)
     ]
-    return [_present_queue(changes, name) for name in names if name not in renamed]
+    return [_present_queue(changes, QueueName(name)) for name in names if name not in renamed]
 
 
-def _present_queue(changes: Changes, queue: str) -> str:
+def _present_queue(changes: Changes, queue: QueueName) -> str:
     """Return the name that a queue has before the changes rename its processor."""
-    network, _, rest = queue.partition(".")
-    owner, dot, own = rest.partition(".")
-    return f"{network}.{_present_name(changes, owner)}{dot}{own}"
+    network, socket = split_queue(queue)
+    processor = _present_name(changes, processor_of(socket))
+    return queue_of(network, with_processor(socket, processor))
 
 
 def _present_name(changes: Changes, processor: str) -> str:
@@ -166,8 +180,7 @@ def _queues_abandoned_by(network: str, change: Change) -> list[str]:
         moved = isinstance(after, PlugSpec) and after.target != before.target
         return [old] if after is None or moved else []
     if isinstance(before, SocketSpec) and after is None:
-        processor, _, socket = change.name.partition(".")
-        queue = socket_queue(network, processor, socket)
+        queue = queue_of(network, SocketName(change.name))
         return [queue, dead_queue(queue)]
     return []
 
@@ -201,14 +214,16 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
 def _count_waiting(control: Control, changes: Changes) -> dict[str, int]:
     """Return the number of messages that wait for each processor, except those that move to another one."""
     flows = control.store.flows
-    targets = {socket.queue: socket.name for socket in flows.sockets(changes.network)}
+    targets: dict[QueueName, SocketReference] = {
+        socket.queue: socket.name for socket in flows.sockets(changes.network)
+    }
     for plug in flows.plugs(changes.network):
         if not leaves_network(plug.spec):
             targets[plug.queue] = plug.spec.target
     moved = moves(changes)
-    owners = {queue: name.partition(".")[0] for queue, name in targets.items() if name not in moved}
+    owners = {queue: processor_of(name) for queue, name in targets.items() if name not in moved}
     found = defaultdict[str, int](int)
     with suppress(BrokerUnavailable):
         for queue, depth in backlog.depths(control, owners).items():
-            found[owners[queue]] += depth.waiting + depth.delayed
+            found[owners[QueueName(queue)]] += depth.waiting + depth.delayed
     return found

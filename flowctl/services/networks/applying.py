@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from flowctl.clock import within
 from flowctl.errors import Denied
+from flowctl.model.addresses import Address, QueueName, has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_queue
@@ -215,7 +216,7 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
     targets = {plug_queue(spec.name, plug): plug.target for plug in spec.plugs}
     for queue, count in planned.waiting.items():
         if queue in targets:
-            yield f"{plural(count, 'message')} in {queue} will go to its new target, {targets[queue]}"
+            yield f"{plural(count, 'message')} in {queue} will go to its new target, {targets[QueueName(queue)]}"
         else:
             yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
 
@@ -274,4 +275,4 @@ def _other_networks(spec: object) -> set[str]:
     if isinstance(spec, ProcessorSpec):
         return {spec.network} - {""}
     ends = (spec.source, spec.target) if isinstance(spec, PlugSpec) else ()
-    return {end.partition("/")[0] for end in ends if "/" in end}
+    return {network_in(Address(end)) for end in ends if has_network(end)}

@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.networks.embedding import EntrySocket, owner
+from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load import embedding
@@ -32,7 +33,7 @@ def entry(control: Control, network: str, name: str) -> Socket | None:
         NotFound: that network has no such open socket.
     """
     try:
-        user = control.store.flows.processor(name.partition(".")[0], network)
+        user = control.store.flows.processor(processor_of(SocketName(name)), network)
     except (NotFound, InvalidInput):
         return None
     return _entry(control, user, name) if user.spec.network else None
@@ -61,7 +62,7 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
     flows = control.store.flows
     network, name = renamed_queues.present_sockets(control, [call])[call.id]
     try:
-        if flows.processor(owner(name), network).spec.original is None:
+        if flows.processor(processor_of(name), network).spec.original is None:
             return None
         socket = flows.socket(name, network)
     except (NotFound, InvalidInput):  # a canvas, or a deleted socket

@@ -12,7 +12,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from flowctl.errors import Conflict, NotFound, Problem, RecipeError, Refused
-from flowctl.model.addresses import socket_name, socket_prefix, split_socket
+from flowctl.model.addresses import SocketName, address_of, socket_name, socket_prefix, split_socket
 from flowctl.model.networks.flow import (
     DeploymentSpec,
     NetworkSpec,
@@ -247,7 +247,7 @@ def without_processor(name: str) -> Edit:
 
 def without_socket(name: str) -> Edit:
     """Remove a socket with its plugs."""
-    processor, own = split_socket(name)
+    processor, own = split_socket(SocketName(name))
 
     def change(network: NetworkSpec) -> NetworkSpec:
         owner = _processor(network, processor)
@@ -308,7 +308,7 @@ def _refuse_copy(network: NetworkSpec, name: str) -> None:
     """Refuse to change a copy of a part of another network."""
     for user in network.processors:
         if user.network and name.startswith(f"{user.name}-"):
-            original = f"{user.network}/{name.removeprefix(f'{user.name}-')}"
+            original = address_of(user.network, name.removeprefix(f"{user.name}-"))
             raise Refused(
                 f"{name} is a copy of {original}", remedy=f"change {original}, and the copy follows"
             )

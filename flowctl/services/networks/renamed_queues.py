@@ -13,15 +13,16 @@ from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import PublishFailed, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.addresses import (
-    named_queue,
+    QueueName,
+    SocketName,
     network_of,
     parked_queue,
     processor_of,
+    processor_queue_prefix,
     queue_of,
     queue_prefix,
     socket_name,
     socket_of,
-    socket_prefix,
     split_queue,
 )
 from flowctl.model.calls.calls import Call
@@ -55,10 +56,14 @@ def follow(control: Control, *, is_complete: bool = False) -> int:
     present = {spec.name: spec for spec in queues.specs_of(sockets, flows.plugs())}
     for name in [parked_queue(network.name) for network in flows.networks()]:
         present[name] = QueueSpec(name=name)
-    former = {old: new for old, new in history.former(present).items() if is_followed(new[1])}
+    former = {
+        old: new
+        for old, new in history.former(map(QueueName, present)).items()
+        if is_followed(new[1])
+    }
     moved = 0
     for old, depth in backlog.depths(control, former).items():
-        name, at = former[old]
+        name, at = former[QueueName(old)]
         moved += _move(control, old, present[name], depth, is_grace_over=now - at > GRACE_PERIOD)
     direct = {socket.queue for socket in sockets}
     if joins := [old for old, (name, _) in former.items() if name in direct]:
@@ -84,7 +89,7 @@ def follow_changes(control: Control, changes: Changes) -> None:
     """Let messages and callers follow the names that the changes of a recipe may have replaced."""
     if changes.names or any(change.action == "remove" for change in changes.changes):
         follow_soon(control)
-    if homes := sorted({processor_of(name) for name in moves(changes).values()}):
+    if homes := sorted({processor_of(SocketName(name)) for name in moves(changes).values()}):
         from flowctl.services.access import accounts  # only now: most changes move nothing
 
         for processor in homes:
@@ -153,19 +158,23 @@ def _needs_order(spec: SocketSpec) -> bool:
 def present_names(control: Control, names: Sequence[str]) -> dict[str, str]:
     """Return the present name of each of these queues that belongs to a renamed object."""
     history = control.store.renaming.history()
-    return {name: present for name in names if (present := history.present(name)) != name}
+    return {
+        name: present for name in names if (present := history.present(QueueName(name))) != name
+    }
 
 
 def with_present(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and also their present names if they were renamed."""
-    names = [queue_of(network, socket) for socket in sockets]
+    names = [queue_of(network, SocketName(socket)) for socket in sockets]
     present = present_names(control, names).values()
-    return tuple(dict.fromkeys((*sockets, *(socket_of(name) for name in present))))
+    return tuple(dict.fromkeys((*sockets, *(socket_of(QueueName(name)) for name in present))))
 
 
 def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple[str, ...]:
     """Return sockets of a network, and those of their former names that no other socket has now."""
-    former = control.store.renaming.history().former(queue_of(network, name) for name in sockets)
+    former = control.store.renaming.history().former(
+        queue_of(network, SocketName(name)) for name in sockets
+    )
     if not former:
         return tuple(sockets)
     used = {socket.name for socket in control.store.flows.sockets(network)}
@@ -177,15 +186,16 @@ def former_processors(
 ) -> set[tuple[str, str]]:
     """Return the former networks and names of some of all processors, unless another has them now."""
     present = {
-        socket_prefix(named_queue(item.network, item.name)): (item.network, item.name)
-        for item in every
+        processor_queue_prefix(item.network, item.name): (item.network, item.name) for item in every
     }
     former = control.store.renaming.history().former(present)
     chosen = (old for old, (new, _) in former.items() if present[new] in names)
     return {(network_of(old), processor_of(socket_of(old))) for old in chosen}
 
 
-def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tuple[str, str]]:
+def present_sockets(
+    control: Control, calls: Sequence[Call]
+) -> dict[CallId, tuple[str, SocketName]]:
     """Return the present network and socket of each call, whose record keeps the names of its time."""
     history, found = control.store.renaming.history(), {}
     for call in calls:
@@ -210,7 +220,9 @@ def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_
         if delayed and not (depth.ready or depth.held):
             return delayed
         try:
-            return delayed + backlog.move(control, old, new.name, limit=new.max_length)
+            return delayed + backlog.move(
+                control, QueueName(old), QueueName(new.name), limit=new.max_length
+            )
         except PublishFailed as error:
             if not error.is_full:
                 raise

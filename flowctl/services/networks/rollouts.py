@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
-from flowctl.model.addresses import address_of, split_address
+from flowctl.model.addresses import Address, address_of, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.planning import findings
@@ -96,7 +96,7 @@ def find(control: Control, name: str = "") -> Rollout:
         InvalidInput: several are active, and no name is given.
     """
     place, at, version = name.removeprefix("rollout/").partition("@")
-    network, processor = split_address(place)
+    network, processor = split_address(Address(place))
     found = [
         rollout
         for rollout in list_rollouts(control, network, processor)

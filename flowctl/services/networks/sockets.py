@@ -8,6 +8,17 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from flowctl.errors import Denied, InvalidInput, NotFound
+from flowctl.model.addresses import (
+    QueueName,
+    address_of,
+    address_of_queue,
+    named_queue,
+    network_of,
+    queue_prefix,
+    socket_name,
+    socket_of,
+    socket_prefix,
+)
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.model.networks.naming import nearest
@@ -30,7 +41,7 @@ def find(control: Control, address: str) -> Socket:
         if len(own) == 1:
             return own[0]
         if own:
-            first = f"{name}.{own[0].spec.name}"
+            first = socket_name(name, own[0].spec.name)
             raise NotFound("socket", name, near=first, remedy=f"{name} has {len(own)} sockets")
     try:
         return control.store.flows.socket(name, network)
@@ -58,17 +69,19 @@ def present_address(control: Control, address: str) -> str:
     """Return the present address of a socket or processor that was renamed or moved; else the address itself."""
     network, name = split(control, address)
     history = control.store.renaming.history()
-    networks = {network} if network else {item.old.partition(".")[0] for item in history.renamings}
-    inner = name if "." in name else f"{name}."
-    former = {f"{item}.{inner}" for item in networks}
+    networks = {network} if network else {network_of(item.old) for item in history.renamings}
+    inner = name if "." in name else socket_prefix(name)
+    former = {named_queue(item, inner) for item in networks}
     found = {history.present(old) for old in former} - former
     if network and not found:  # it may have been renamed before its network was
-        spans = history.spans(f"{network}.")
-        earlier = {history.present(span.name + inner, span.until) for span in spans}
-        found = {new for new in earlier if new.startswith(f"{network}.")} - former
+        spans = history.spans(queue_prefix(network))
+        earlier = {history.present(QueueName(span.name + inner), span.until) for span in spans}
+        found = {new for new in earlier if new.startswith(queue_prefix(network))} - former
     # Without a network, only a new name inside of one tells something.
-    found = {new for new in found if network or new.partition(".")[2] != inner}
-    return found.pop().removesuffix(".").replace(".", "/", 1) if len(found) == 1 else address
+    found = {new for new in found if network or socket_of(new) != inner}
+    return (
+        address_of_queue(QueueName(found.pop().removesuffix("."))) if len(found) == 1 else address
+    )
 
 
 def as_shown(control: Control, socket: Socket) -> Socket:
@@ -142,7 +155,7 @@ def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
         for socket in list_sockets(control, network)
         if socket.task and name in (socket.task.name, f"{socket.processor}.{socket.task.name}")
     ]
-    owners = sorted({f"{user.network}/{user.processor}" for user in users})
+    owners = sorted({address_of(user.network, user.processor) for user in users})
     if len(owners) > 1:
         raise InvalidInput(
             f"{len(owners)} processors have a task {name}: {', '.join(owners)}",
@@ -158,7 +171,7 @@ def override(control: Control, name: str, code: str) -> Task:
     """Replace the code of a task; empty code restores the original."""
     control.refuse_readonly()
     found, users = task(control, name)
-    network, name = users[0].network, f"{found.processor}.{found.name}"
+    network, name = users[0].network, socket_name(found.processor, found.name)
     control.may_write(Right.DEVELOP, network)
     change_log.record_network_change(
         control,

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState, with_code_of
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.planning.rollout_reports import BY_HAND, sentence
@@ -70,5 +70,5 @@ def _repeats_failure(planned: Plan, rollout: Rollout) -> bool:
     names = rollout.previous.keys()
     if planned.canary and names <= set(planned.canary.processors):
         return False
-    own = tuple(it for it in planned.changes.changes if processor_of(it.name) in names)
+    own = tuple(it for it in planned.changes.changes if processor_of(SocketName(it.name)) in names)
     return not any(canary_changes.immediate(replace(planned.changes, changes=own), names))

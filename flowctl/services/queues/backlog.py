@@ -13,7 +13,7 @@ from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
-from flowctl.model.addresses import DEAD, is_trash, network_of, queue_of
+from flowctl.model.addresses import DEAD, QueueName, SocketName, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.control import Control
 from flowctl.services.queues import places, unrun_calls
@@ -59,7 +59,7 @@ def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, 
     staying = {
         plug.queue
         for plug in control.store.flows.plugs()
-        if queue_of(plug.network, plug.spec.target) not in removed
+        if queue_of(plug.network, SocketName(plug.spec.target)) not in removed
     }
     for name, depth in depths(control, names).items():
         # A held call has arrived at its socket, and no longer needs its plug.
@@ -107,7 +107,12 @@ def locate(control: Control, call_id: str, queues: Iterable[str]) -> QueuePositi
 
 
 def move(
-    control: Control, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+    control: Control,
+    source: QueueName,
+    target: QueueName,
+    *,
+    ids: Sequence[str] | None = None,
+    limit: int = 0,
 ) -> int:
     """Move messages (all, the first `limit`, or those named) and return how many; delayed ones stay delayed.
 
@@ -158,7 +163,7 @@ def wait_for_room(control: Control, refused: Sequence[Outgoing]) -> None:
     control.store.timers.add([structs.replace(sent, delay=FULL_PAUSE) for sent in refused])
 
 
-def move_when_room(control: Control, source: str, target: str, ids: Collection[str]) -> None:
+def move_when_room(control: Control, source: str, target: QueueName, ids: Collection[str]) -> None:
     """Move messages to a queue that is full; see `wait_for_room`."""
     named = set(ids)
     refused = [
@@ -173,7 +178,7 @@ def move_when_room(control: Control, source: str, target: str, ids: Collection[s
     control.store.timers.move(source, target, ids=sorted(named))
 
 
-def _is_return(control: Control, source: str, target: str) -> bool:
+def _is_return(control: Control, source: QueueName, target: QueueName) -> bool:
     """Return whether messages move from the trash, or from a queue without a consumer, to wait again."""
     if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
         return False

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from flowctl.model.addresses import QueueName
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 
@@ -22,7 +23,7 @@ def ignore_progress(_moved: int, _of: int) -> None:
 
 
 def move_all(
-    control: Control, source: str, target: str, progress: LogLine = ignore_progress
+    control: Control, source: QueueName, target: QueueName, progress: LogLine = ignore_progress
 ) -> int:
     """Move the messages that are now held, ready or delayed in a queue to the end of another one; return their number.
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import chain
 
 from flowctl.errors import NotFound, Refused
-from flowctl.model.addresses import DEAD, network_of
+from flowctl.model.addresses import DEAD, QueueName, network_of
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import alone
@@ -60,7 +60,7 @@ def describe_left_out(
     with suppress(NotFound):  # nothing was ever in the queue
         letters = list(chain.from_iterable(control.broker.browse(queue)))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
-    cancelled = sorted(cancelled_ids(control, network_of(target or queue), chosen))
+    cancelled = sorted(cancelled_ids(control, network_of(QueueName(target or queue)), chosen))
     if not cancelled:
         return ""
     what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of a cancelled run"

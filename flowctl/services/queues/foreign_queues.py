@@ -33,7 +33,7 @@ def check(control: Control, changes: Changes) -> None:
 
 
 def _added_queues(changes: Changes) -> list[str]:
-    names = []
+    names: list[str] = []
     for change in changes.changes:
         added = change.after if change.before is None else None
         if isinstance(added, SocketSpec):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import cache
 
-from flowctl.model.addresses import queue_of
+from flowctl.model.addresses import QueueName, queue_of
 from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
 
@@ -19,7 +19,7 @@ def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
 
     @cache
     def find(origin: str) -> str:
-        meanings = history.meanings(origin)
+        meanings = history.meanings(QueueName(origin))
         if len(meanings) == 1:
             return meanings[0] or socket_queue
         inbound = {

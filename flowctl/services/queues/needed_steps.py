@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import cache
 
 from flowctl.errors import Refused, StateDenied
-from flowctl.model.addresses import socket_of
+from flowctl.model.addresses import QueueName, socket_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, Step, nodes
@@ -34,7 +34,7 @@ def _runs_by_queue(control: Control, queues: Sequence[str]) -> dict[str, list[st
     return {queue: sorted(runs) for queue, runs in sorted(found.items())}
 
 
-def _sentence(queue: str, runs: Sequence[str]) -> str:
+def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
     """Return which runs need the socket with this queue."""
     verb = "needs" if len(runs) == 1 else "need"
     return (
@@ -46,7 +46,7 @@ def _sentence(queue: str, runs: Sequence[str]) -> str:
 def warnings(control: Control, queues: Sequence[str]) -> list[str]:
     """Return a warning for each of these queues that open runs need, although it loses its consumer."""
     return [
-        f"{_sentence(queue, runs)}; without the socket, such a run stops there. Keep the socket until these runs"
+        f"{_sentence(QueueName(queue), runs)}; without the socket, such a run stops there. Keep the socket until these runs"
         f" have ended, or continue those that have stopped with `flowctl queue move {queue} SOCKET`"
         for queue, runs in _runs_by_queue(control, queues).items()
     ]
@@ -60,7 +60,7 @@ def refuse(control: Control, queues: Sequence[str], forced: str) -> None:
     """
     for queue, runs in _runs_by_queue(control, queues).items():
         remedy = f"wait until these runs have ended, or let them stop there: {forced}"
-        raise Refused(_sentence(queue, runs), remedy=remedy)
+        raise Refused(_sentence(QueueName(queue), runs), remedy=remedy)
 
 
 def _canvases_naming(

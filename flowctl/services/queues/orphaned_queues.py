@@ -9,7 +9,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime
 
-from flowctl.model.addresses import dead_queue, is_trash, named_queue, parked_queue, split_queue
+from flowctl.model.addresses import (
+    QueueName,
+    dead_queue,
+    is_trash,
+    named_queue,
+    parked_queue,
+    split_queue,
+)
 from flowctl.model.calls.calls import Event
 from flowctl.model.summaries import QueueRow
 from flowctl.services.control import Control
@@ -39,8 +46,8 @@ def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRo
     for event in _events(control, network):
         found |= {row.name: row for row in _of(event)}
     for name in control.broker.queues():
-        row = _row(name)
-        if not is_trash(name) and network in ("", row.network):
+        row = _row(QueueName(name))
+        if not is_trash(QueueName(name)) and network in ("", row.network):
             found.setdefault(name, row)
     return [row for name, row in found.items() if name.removesuffix(ASIDE) not in known]
 
@@ -48,7 +55,7 @@ def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRo
 def record(control: Control, queues: Iterable[str]) -> None:
     """Record that these queues have no consumer."""
     now, note = control.clock.now(), "it has no consumer, and messages wait in it"
-    rows_ = [_row(name) for name in queues]
+    rows_ = [_row(QueueName(name)) for name in queues]
     control.store.events.add(
         [
             Event(
@@ -88,7 +95,7 @@ def _parked_row(network: str) -> QueueRow:
     return QueueRow(parked_queue(network), network, LEFT, "messages of removed plugs")
 
 
-def _row(queue: str) -> QueueRow:
+def _row(queue: QueueName) -> QueueRow:
     network, owner = split_queue(queue)
     return QueueRow(queue, network, LEFT, owner)
 
@@ -110,7 +117,11 @@ def _of(event: Event) -> Iterator[QueueRow]:
     if event.kind == "network":
         yield _parked_row(event.object)
         return
-    name = event.object if event.kind == "queue" else named_queue(event.network, event.object)
+    name = (
+        QueueName(event.object)
+        if event.kind == "queue"
+        else named_queue(event.network, event.object)
+    )
     yield _row(name)
     if event.kind == "socket":
         yield _row(dead_queue(name))

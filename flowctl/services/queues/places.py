@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import structs
 
 from flowctl.broker.base import Depth, QueuePosition
-from flowctl.model.addresses import is_trash
+from flowctl.model.addresses import QueueName, is_trash
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import held_text
@@ -54,7 +54,7 @@ class Place(ABC):
         depth = self.depths([queue]).get(queue, Depth())
         return depth.total - depth.unacked
 
-    def _without_bodies(self, queue: str) -> list[Message]:
+    def _without_bodies(self, queue: QueueName) -> list[Message]:
         """Return the messages whose calls end if they are deleted; the calls of the trash have ended."""
         pages = () if is_trash(queue) else self.pages(queue)
         return [structs.replace(item, body=b"", content_type="") for page in pages for item in page]
@@ -90,7 +90,7 @@ class BrokerMessages(Place):
     def delete(self, queue: str, ids: Sequence[str] | None) -> int:
         """Delete ready messages; workers may receive some of them meanwhile."""
         broker = self._control.broker
-        before = self._without_bodies(queue)
+        before = self._without_bodies(QueueName(queue))
         if ids is None:
             count = broker.purge(queue)
             gone = before[max(0, len(before) - count) :]
@@ -143,7 +143,7 @@ class DelayedMessages(Place):
 
     def delete(self, queue: str, ids: Sequence[str] | None) -> int:
         """Delete timers."""
-        before = self._without_bodies(queue)
+        before = self._without_bodies(QueueName(queue))
         count = self._control.store.timers.remove(queue, ids)
         unrun_calls.end_purged(self._control, queue, [_named(before, ids)])
         return count
@@ -181,7 +181,7 @@ class _ArrivedMessages(Place):
         """Return a message, which is ahead of those at the broker."""
         queue = self._queue_of(call_id)
         found = self._load([call_id]) if queue in queues else []
-        return QueuePosition(queue=queue, message=found[0], ahead=0) if found else None
+        return QueuePosition(queue=QueueName(queue), message=found[0], ahead=0) if found else None
 
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
         """Publish messages; if the target refuses a batch, the scheduler sends it later."""

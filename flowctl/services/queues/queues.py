@@ -21,8 +21,15 @@ from flowctl.errors import (
     QueueMismatch,
     Refused,
 )
-from flowctl.model.addresses import DEAD, TRASH, dead_queue, queue_of, split_name
-from flowctl.model.addresses import network_of as network_of
+from flowctl.model.addresses import (
+    DEAD,
+    TRASH,
+    QueueName,
+    dead_queue,
+    network_of,
+    queue_of,
+    split_name,
+)
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
@@ -115,7 +122,9 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
         QueueRow(item.queue, item.network, "plug", item.name, target=item.spec.target)
         for item in with_queue(plugs)
     ]
-    dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in direct]
+    dead = [
+        QueueRow(dead_queue(QueueName(row.name)), row.network, "dead", row.owner) for row in direct
+    ]
     return sorted([*direct, *carried, *dead], key=lambda row: row.name)
 
 
@@ -146,7 +155,7 @@ def count_waiting(
     return {name: total for name, total in totals if total}
 
 
-def find(control: Control, word: str, *, dead: bool = False) -> str:
+def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     """Return the queue for a full queue name, a socket or a plug.
 
     With `dead`, or if the word ends with `.dead`, return the dead letters of the socket.
@@ -167,8 +176,8 @@ def find(control: Control, word: str, *, dead: bool = False) -> str:
         if row.owner == owner and (not network or row.network == network) and _is_role(row, role)
     ]
     if not (exact or owned) and "." in name and backlog.depths(control, [name]):
-        return name  # the queue still exists after the removal of its socket or plug
-    return _only(exact or owned, word, [row.name for row in rows])
+        return QueueName(name)  # it still exists after the removal of its socket or plug
+    return QueueName(_only(exact or owned, word, [row.name for row in rows]))
 
 
 def _is_role(row: QueueRow, role: str) -> bool:
@@ -185,7 +194,7 @@ def _only(found: Sequence[str], word: str, known: Sequence[str]) -> str:
     return found[0]
 
 
-def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
     """Return messages of a queue, held ones first and delayed ones last, without removing them.
 
     A queue that does not exist yet is empty.
@@ -197,7 +206,7 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
         return []
 
 
-def browse(control: Control, queue: str) -> Iterator[list[Message]]:
+def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
     """Yield all messages of a queue in batches, oldest first, without removing them."""
     control.may_read_messages(network_of(queue))
     with suppress(NotFound):
@@ -224,7 +233,11 @@ def ensure(control: Control, names: Iterable[str]) -> None:
 
 
 def purge(
-    control: Control, queue: str, *, for_good: bool = False, progress: LogLine = ignore_progress
+    control: Control,
+    queue: QueueName,
+    *,
+    for_good: bool = False,
+    progress: LogLine = ignore_progress,
 ) -> int:
     """Move all messages of a queue to the trash; return their number.
 
@@ -242,7 +255,9 @@ def purge(
     return _record_deletion(control, number, count)
 
 
-def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool = False) -> int:
+def remove(
+    control: Control, queue: QueueName, ids: Sequence[str], *, for_good: bool = False
+) -> int:
     """Move single messages, by id or its beginning, to the trash; return how many were there.
 
     `for_good` deletes them immediately.
@@ -260,7 +275,9 @@ def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool =
 def _note(control: Control, action: str, command: str, names: Sequence[str], result: str) -> int:
     """Record a change of queues in the network of the first one."""
     objects = tuple(f"queue/{name}" for name in names)
-    return change_log.note(control, action, command, objects, result, network=network_of(names[0]))
+    return change_log.note(
+        control, action, command, objects, result, network=network_of(QueueName(names[0]))
+    )
 
 
 def _record_deletion(control: Control, number: int, count: int) -> int:
@@ -270,7 +287,9 @@ def _record_deletion(control: Control, number: int, count: int) -> int:
     return count
 
 
-def retry(control: Control, queue: str, ids: Sequence[str], *, limit: int = 0) -> dict[str, int]:
+def retry(
+    control: Control, queue: QueueName, ids: Sequence[str], *, limit: int = 0
+) -> dict[str, int]:
     """Send dead letters back to the queues they came from; return how many went to each.
 
     All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.describe_left_out`).
@@ -288,7 +307,9 @@ def retry(control: Control, queue: str, ids: Sequence[str], *, limit: int = 0) -
     return sent
 
 
-def move(control: Control, source: str, target: str, ids: Sequence[str], *, limit: int = 0) -> int:
+def move(
+    control: Control, source: QueueName, target: QueueName, ids: Sequence[str], *, limit: int = 0
+) -> int:
     """Move messages from one queue to another and return how many.
 
     A move of at most `MOST_KNOWN` messages can be undone while they are in the target queue. Cancelled
@@ -321,7 +342,7 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
     return count
 
 
-def _few(control: Control, queue: str, limit: int) -> list[str]:
+def _few(control: Control, queue: QueueName, limit: int) -> list[str]:
     """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
     depth = backlog.depths(control, [queue]).get(queue, Depth())
     count = depth.total - depth.unacked
@@ -330,7 +351,9 @@ def _few(control: Control, queue: str, limit: int) -> list[str]:
     return [message.id for message in all_messages(control, queue, limit)]
 
 
-def _move(control: Control, source: str, target: str, named: list[str] | None, limit: int) -> int:
+def _move(
+    control: Control, source: QueueName, target: QueueName, named: list[str] | None, limit: int
+) -> int:
     if source.endswith(DEAD):
         read = partial(all_messages, control, source)
         letters = letters_to_send(control, network_of(target), read, named or (), limit)
@@ -340,7 +363,7 @@ def _move(control: Control, source: str, target: str, named: list[str] | None, l
     return backlog.move(control, source, target, ids=named, limit=limit)
 
 
-def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> dict[str, int]:
+def return_letters(control: Control, dead: QueueName, letters: Iterable[Message]) -> dict[str, int]:
     """Send dead letters back to where they came from and return how many went to each queue.
 
     Each follows its plug to a new name. If the plug is gone, it goes to the queue of its socket.
@@ -364,10 +387,10 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
     for origin, ids in origins.items():
         # The queue of a deleted plug may still exist, but has no consumer.
         homes.setdefault(origin if origin in present else own, []).extend(ids)
-    return {home: send_again(control, dead, home, ids) for home, ids in homes.items()}
+    return {home: send_again(control, dead, QueueName(home), ids) for home, ids in homes.items()}
 
 
-def send_again(control: Control, dead: str, target: str, ids: Sequence[str]) -> int:
+def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequence[str]) -> int:
     """Send dead letters to a queue and return how many; those that do not fit wait for room."""
     traffic = control.store.traffic
     count = 0
@@ -396,7 +419,7 @@ def count_received(control: Control, queue: str) -> int:
     return backlog.due_depths(control, [queue]).get(queue, Depth()).unacked
 
 
-def all_messages(control: Control, queue: str, limit: int = 0) -> list[Message]:
+def all_messages(control: Control, queue: QueueName, limit: int = 0) -> list[Message]:
     """Return all messages of a queue, oldest first, or the first `limit`."""
     found: list[Message] = []
     size = PAGE
@@ -408,7 +431,7 @@ def all_messages(control: Control, queue: str, limit: int = 0) -> list[Message]:
     return found
 
 
-def full_ids(control: Control, queue: str, ids: Sequence[str]) -> list[str]:
+def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str]:
     """Return the whole ids of the messages in a queue that begin with these.
 
     Raises:
@@ -440,7 +463,7 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
     """
     if not (names := list(names)):
         return 0
-    control.may_write(Right.DEVELOP, *{network_of(name) for name in names})
+    control.may_write(Right.DEVELOP, *{network_of(QueueName(name)) for name in names})
     throw_all(control, names)
     refilled = {name for name, depth in backlog.due_depths(control, names).items() if depth.ready}
     orphaned_queues.record(control, sorted(refilled))
@@ -450,4 +473,4 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
 def throw_all(control: Control, names: Iterable[str]) -> None:
     """Move the messages of these queues to the trash."""
     for name in count_waiting(control, names):
-        trash.throw(control, name, f"flowctl queue purge {name}")
+        trash.throw(control, QueueName(name), f"flowctl queue purge {name}")

@@ -13,7 +13,7 @@ from datetime import datetime
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
 from flowctl.failpoints import reach
-from flowctl.model.addresses import TRASH, network_of, queue_prefix
+from flowctl.model.addresses import QueueName, network_of, queue_prefix, trash_queue
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry, Shift, Trash
 from flowctl.model.ids import new_id
@@ -28,13 +28,13 @@ from flowctl.text.formatting import plural
 
 def throw(
     control: Control,
-    queue: str,
+    queue: QueueName,
     command: str,
     ids: Sequence[str] | None = None,
     progress: LogLine = ignore_progress,
 ) -> int:
     """Move all messages of a queue, or those with these IDs, to its trash; return their number."""
-    target = f"{queue.partition(TRASH)[0]}{TRASH}{new_id()[-8:]}"
+    target = trash_queue(queue, new_id()[-8:])
     who = control.who
     trash = Trash(queue=target, origin=queue, at=control.clock.now(), who=who, entry=0)
     shift = Shift(source=queue, target=target)

@@ -19,6 +19,8 @@ from flowctl.failpoints import reach
 from flowctl.model.addresses import (
     DEAD,
     TRASH,
+    QueueName,
+    SocketName,
     dead_queue,
     network_of,
     parked_queue,
@@ -58,19 +60,19 @@ def end_purged(control: Control, queue: str, pages: Iterable[Sequence[Message]])
     destination = "to the trash" if is_trash else "permanently"
     _end(
         control,
-        origin,
+        QueueName(origin),
         pages,
         Failure(type=PURGED, message=f"a user removed it from {origin} {destination}"),
     )
 
 
-def end_orphaned(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+def end_orphaned(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of messages in a queue without a consumer."""
     reason = f"its socket or plug was removed; the message stays in {queue}"
     _end(control, queue, pages, Failure(type=REMOVED, message=reason))
 
 
-def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
+def end_cancelled(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the cancelled calls among these messages, which stay in their queue until a worker drops them."""
     for page in pages:
         cancelled = cancelled_ids(control, network_of(queue), page)
@@ -78,12 +80,12 @@ def end_cancelled(control: Control, queue: str, pages: Iterable[Sequence[Message
             _end(control, queue, [chosen], BY_USER)
 
 
-def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]]) -> None:
+def end_expired(control: Control, dead: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of those dead letters that the broker made."""
     _end(control, dead, pages, None)
 
 
-def give_up(control: Control, queue: str, letters: Sequence[tuple[Call, Message]]) -> None:
+def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Message]]) -> None:
     """Let gathers and joins no longer wait for these failed calls of the socket with this queue."""
     network, name = split_queue(queue)
     traffic = control.store.traffic
@@ -132,7 +134,7 @@ def end_values(control: Control, socket: Socket, calls: Sequence[str]) -> Conseq
     return control.store.traffic.unrun_calls.end_values(calls, end)
 
 
-def expire(control: Control, queue: str, messages: Sequence[Message]) -> None:
+def expire(control: Control, queue: QueueName, messages: Sequence[Message]) -> None:
     """Make dead letters of expired messages in the queue of a socket, as a broker does after a `ttl`."""
     dead = dead_queue(queue)
     letters = [replace(late, reason="expired", origin=queue, expires=None) for late in messages]
@@ -143,7 +145,7 @@ def expire(control: Control, queue: str, messages: Sequence[Message]) -> None:
 
 
 def _end(
-    control: Control, queue: str, pages: Iterable[Sequence[Message]], failure: Failure | None
+    control: Control, queue: QueueName, pages: Iterable[Sequence[Message]], failure: Failure | None
 ) -> None:
     network = network_of(queue)
     destinations = _Destinations(control, network)
@@ -178,7 +180,7 @@ def _end(
 
 
 def _reason(
-    queue: str, message: Message, failure: Failure | None
+    queue: QueueName, message: Message, failure: Failure | None
 ) -> tuple[Message, str, Failure] | None:
     """Return a message with the queue in which it waited and why it ended; None if a worker has ended it."""
     if queue.endswith(DEAD):
@@ -228,7 +230,7 @@ class _Destinations:
     def of(self, queue: str) -> Destination:
         """Return the destination of a queue, whose socket or plug may be removed."""
         if queue not in self._known:
-            self._known[queue] = self._find(queue)
+            self._known[queue] = self._find(QueueName(queue))
         return self._known[queue]
 
     def of_message(self, queue: str, origin: str) -> Destination:
@@ -239,9 +241,9 @@ class _Destinations:
         found = self.of(origin)
         return found if queue_of(self._network, found.socket) == own else self.of(own)
 
-    def _find(self, queue: str) -> Destination:
+    def _find(self, queue: QueueName) -> Destination:
         inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)
-        name = inbound.spec.target if inbound else self._named_socket(queue)
+        name = SocketName(inbound.spec.target if inbound else self._named_socket(queue))
         outbound = [plug for plug in self.plugs if plug.spec.source == name]
         outbound_links = [plug for plug in self._links if plug.spec.source == name]
         socket = self.sockets.get(name)

@@ -9,7 +9,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import Refused, StateDenied
-from flowctl.model.addresses import has_network, queue_at, queue_of, socket_of
+from flowctl.model.addresses import (
+    QueueName,
+    SocketReference,
+    place_of,
+    queue_of,
+    socket_of,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Step, nodes
 from flowctl.model.ids import CallId
@@ -27,13 +33,16 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
     Raises:
         Refused: each has a step that the other lacks.
     """
-    own = earlier = {socket.queue for socket in sockets}
+    own: set[str] = {socket.queue for socket in sockets}
+    earlier = own
     with suppress(StateDenied):  # an account that may only call
         if control.store.traffic.calls.find([call_id]):
             earlier = _queues_of_steps(control, call_id)
     if earlier == own:
         return True
-    tasks = first_of(sorted(socket_of(name) for name in earlier)) if earlier else "no task"
+    tasks = (
+        first_of(sorted(socket_of(QueueName(name)) for name in earlier)) if earlier else "no task"
+    )
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
     remedy = "all compositions and canvases of a network share their keys; name the work in the key"
     if earlier - own and own - earlier:
@@ -52,8 +61,8 @@ def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:
     return {history.present(_queue(call.network, call.socket)) for call in steps}
 
 
-def _queue(network: str, socket: str) -> str:
-    return queue_at(socket) if has_network(socket) else queue_of(network, socket)
+def _queue(network: str, socket: SocketReference) -> QueueName:
+    return queue_of(*place_of(network, socket))
 
 
 def _recorded_steps(run: Sequence[Call], root: CallId) -> list[Call]:

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from math import inf
 
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
+from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.retention import (
@@ -23,7 +24,7 @@ from flowctl.model.cluster.retention import (
     DeadLetterSockets,
 )
 from flowctl.model.networks.flow import PlugKind, Track
-from flowctl.model.networks.naming import dead_queue, nearest, socket_queue
+from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
 from flowctl.services import change_log
 from flowctl.services.control import Control
@@ -213,21 +214,23 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
     doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
     seen = _with_dead_letters(control, sockets)
     possible = seen | (sockets - doubtful)
-    names = [(f"{call.network}.{call.socket}", places[call.id]) for call in calls]
+    names = [(queue_of(call.network, call.socket), places[call.id]) for call in calls]
     return DeadLetterSockets(
         seen=frozenset(name for name, place in names if place in seen),
         possible=frozenset(name for name, place in names if place in possible),
     )
 
 
-def _with_dead_letters(control: Control, sockets: set[tuple[str, str]]) -> set[tuple[str, str]]:
+def _with_dead_letters(
+    control: Control, sockets: set[tuple[str, SocketName]]
+) -> set[tuple[str, SocketName]]:
     """Return the sockets whose queue of dead letters is not empty; all if the broker does not report it."""
-    dead = {dead_queue(".".join(place)): place for place in sockets}
+    dead = {dead_queue(queue_of(*place)): place for place in sockets}
     try:
         depths = backlog.due_depths(control, dead)
     except (BrokerUnavailable, Denied):
         return sockets
-    return {dead[queue] for queue, depth in depths.items() if depth.total}
+    return {dead[QueueName(queue)] for queue, depth in depths.items() if depth.total}
 
 
 def _collection_row(age: Age, count: int) -> Collected:

@@ -10,7 +10,15 @@ from msgspec import structs
 
 from flowctl.clock import within
 from flowctl.errors import Denied, NotFound, Unavailable
-from flowctl.model.addresses import dead_queue, is_trash, network_of, queue_of, split_queue
+from flowctl.model.addresses import (
+    QueueName,
+    SocketName,
+    dead_queue,
+    is_trash,
+    network_of,
+    queue_of,
+    split_queue,
+)
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -106,7 +114,7 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
     if retries and control.store.traffic.cancels.are_dropped([found[0].run_id]):
         retries = {}
     for queue in sorted(set(retries.values())):
-        network, socket = split_queue(queue)
+        network, socket = split_queue(QueueName(queue))
         yield _queued(control, network, socket)
     latest = run_progress.latest_attempts(found)
     ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
@@ -174,7 +182,7 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
             letters = {call.id for call in own if not call.outputs}
             if own and depth.ready <= _SHORT_QUEUE:
                 with suppress(Denied):
-                    control.may_read_messages(network_of(queue))
+                    control.may_read_messages(network_of(QueueName(queue)))
                     letters = {
                         letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }
@@ -218,7 +226,7 @@ def _output_places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace
             yield _queued(control, network, socket)
 
 
-def _queued(control: Control, network: str, socket: str, call: str = "") -> RunPlace:
+def _queued(control: Control, network: str, socket: SocketName, call: str = "") -> RunPlace:
     return RunPlace(RunStatus.QUEUED, network, socket, call, _obstacle(control, network, socket))
 
 
@@ -251,7 +259,7 @@ def _unrecorded(control: Control, match: Match) -> RunPlace:
     return _queued(control, network, socket, run)
 
 
-def _why_unknown(control: Control, match: Match, queue: str) -> str:
+def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
     """Return why a message without a record may not be queued; empty if it is."""
     network, name = split_queue(queue)
     try:

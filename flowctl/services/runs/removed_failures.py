@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import Denied, Refused
-from flowctl.model.addresses import dead_queue, queue_of
+from flowctl.model.addresses import QueueName, dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
@@ -51,7 +51,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     calls = [call for call in calls if call.id not in stranded]
     if not calls:
         replays.refuse_stranded([*stranded.values()])
-    dead = [dead_queue(queue) for queue in letters]
+    dead = [dead_queue(QueueName(queue)) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
     composing = reported_failures.composing_calls(control, calls)
     _cancel_left_steps(control, calls)
@@ -126,9 +126,11 @@ def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
 
 def _end_letters(control: Control, letters: _Letters) -> None:
     for queue, pairs in letters.items():
-        unrun_calls.give_up(control, queue, pairs)  # first: only the letters have the tickets
+        unrun_calls.give_up(
+            control, QueueName(queue), pairs
+        )  # first: only the letters have the tickets
         for call, _ in pairs:
-            backlog.forget_letter(control, dead_queue(queue), call.id)
+            backlog.forget_letter(control, dead_queue(QueueName(queue)), call.id)
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:

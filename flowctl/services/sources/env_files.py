@@ -15,6 +15,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, Refused, TooLarge
+from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
@@ -55,7 +56,7 @@ class EnvFiles:
         for name, (value, fingerprint) in self.changed.items():
             from flowctl.services.access import secret_values  # loads `cryptography`
 
-            secret_values.set_value(control, f"{self.spec.name}/{name}", value, fingerprint)
+            secret_values.set_value(control, address_of(self.spec.name, name), value, fingerprint)
 
 
 def plan(
@@ -143,7 +144,7 @@ def _absence(file: EnvFile, network: str, *, is_stored: bool) -> str:
 def _refuse_unset(file: EnvFile, names: list[str], network: str) -> None:
     raise Refused(
         f"the tasks have {first_of(names, 20)} from an earlier apply, but this shell does not",
-        remedy=f"set what is missing; or to do without: flowctl secret rm {network}/{file.secret} "
+        remedy=f"set what is missing; or to do without: flowctl secret rm {address_of(network, file.secret)} "
         "--force, and apply again",
     )
 

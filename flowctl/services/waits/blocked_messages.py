@@ -7,9 +7,10 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import DEAD, processor_of
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Plug, Processor, Socket
-from flowctl.model.networks.naming import DEAD, with_queue
+from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, socket_state
 from flowctl.services.cluster import health
@@ -38,8 +39,10 @@ def explain_queues(
         (processor.network, processor.name): processor
         for processor in processors or health.with_live_status(control, network)
     }
-    readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
-    by_queue = {end.queue: end for end in ends}
+    readers: dict[str, Processor | None] = {
+        end.queue: known.get((end.network, _reader(end))) for end in ends
+    }
+    by_queue: dict[str, Socket | Plug] = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
     busy = _fully_busy(control, network, known) if is_unread else set()
     return [_explain(row, readers.get(row.name), by_queue.get(row.name), busy) for row in rows]
@@ -88,7 +91,7 @@ def has_dead_letters(row: QueueRow) -> bool:
 
 
 def _reader(end: Socket | Plug) -> str:
-    return end.processor if isinstance(end, Socket) else end.spec.target.partition(".")[0]
+    return end.processor if isinstance(end, Socket) else processor_of(end.spec.target)
 
 
 def _explain(

@@ -11,6 +11,7 @@ from itertools import islice
 from msgspec import structs
 
 from flowctl.errors import NotFound, StateDenied
+from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Canvas, Path, place_id
@@ -57,9 +58,9 @@ def list_waits(
 
 def pause_of(control: Control, queue: str) -> str:
     """Return a sentence if the socket with this queue, or its processor, is paused."""
-    network, _, socket = queue.partition(".")
+    network, socket = split_queue(QueueName(queue))
     with suppress(NotFound, StateDenied):
-        processor = control.store.flows.processor(socket.partition(".")[0], network)
+        processor = control.store.flows.processor(processor_of(socket), network)
         if pause := socket_state.main_obstacle(processor, socket, among=socket_state.PAUSES):
             return pause.finding.text
     return ""
@@ -69,7 +70,7 @@ def _with_pauses(control: Control, found: Sequence[Wait]) -> list[Wait]:
     """Return waits in which all calls that would have their turn at a paused socket wait for the pause."""
     merged = defaultdict[tuple[str, str], list[Wait]](list)
     for wait in found:
-        queue = f"{wait.network}.{wait.socket}"
+        queue = queue_of(wait.network, wait.socket)
         is_paused = wait.reason in FOR_A_TURN and pause_of(control, queue)
         merged[queue, PAUSE if is_paused else wait.reason].append(wait)
     return [_as_pause(some) if key[1] == PAUSE else some[0] for key, some in merged.items()]
@@ -98,14 +99,17 @@ def of_sockets(
 ) -> list[Wait]:
     """Return what waits at sockets, and on the plugs to them; with `groups` 0 no partitions."""
     known = {socket.queue: socket for socket in sockets}
-    targets = {plug.queue: f"{plug.network}.{plug.spec.target}" for plug in with_queue(plugs)}
+    targets = {
+        plug.queue: queue_of(plug.network, SocketName(plug.spec.target))
+        for plug in with_queue(plugs)
+    }
     places = known | {queue: known[name] for queue, name in targets.items() if name in known}
     latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
     found: dict[tuple[str, str], Wait] = {}
     for place, reason, count, oldest, due in control.store.traffic.waits.totals(
         known, places, latest
     ):
-        socket = places[place]
+        socket = places[QueueName(place)]
         if other := found.get((socket.queue, reason)):
             count, oldest = count + other.count, oldest or other.oldest_at
             due = min(filter(None, (due, other.due_at)), default=None)
@@ -114,7 +118,7 @@ def of_sockets(
             oldest_at=oldest, due_at=due,
         )  # fmt: skip
     order = sorted(found, key=lambda key: (key[0], [*REASONS].index(key[1])))
-    return [_with_groups(control, known[key[0]], found[key], groups) for key in order]
+    return [_with_groups(control, known[QueueName(key[0])], found[key], groups) for key in order]
 
 
 def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
@@ -175,7 +179,7 @@ def held_calls(control: Control, query: HeldQuery) -> list[HeldCall]:
 
 def call_of_held(held: HeldCall) -> Call:
     """Return a held call as a queued one."""
-    network, _, socket = held.socket.partition(".")
+    network, socket = split_queue(held.socket)
     return call_of(
         held.message, network=network, socket=socket, status=CallStatus.QUEUED,
         worker="", agent="", outputs=0,
@@ -199,7 +203,7 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
             found.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
         found |= _explain_values(control, ids)
     for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
-        if text := pause(f"{call.network}.{call.socket}"):
+        if text := pause(queue_of(call.network, call.socket)):
             found.setdefault(call.id, text)
     return found
 
@@ -207,7 +211,7 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
 def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     store, now, found = control.store, control.clock.now(), {}
     for call_id, place, key in store.traffic.waits.joins_of(ids):
-        network, _, name = place.partition(".")
+        network, name = split_queue(QueueName(place))
         socket = store.flows.socket(name, network)
         for row in joins.with_keys(control, socket, [key]):
             text = f"waits for {' and '.join(row.missing) or 'a value'}"
@@ -247,7 +251,7 @@ def _sent_steps(control: Control, calls: Sequence[Call]) -> Iterator[Call]:
 
 def _queued_step(canvas: Canvas, path: Path, queue: str) -> Call:
     message = canvas.message(path[:-1]).child(place_id(canvas.id, path), NULL)
-    network, _, socket = queue.partition(".")
+    network, socket = split_queue(QueueName(queue))
     return call_of(
         message, network=network, socket=socket, status=CallStatus.QUEUED,
         worker="", agent="", outputs=0,

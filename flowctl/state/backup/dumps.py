@@ -14,8 +14,8 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import DEAD, TRASH
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
-from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
 from flowctl.state.backup.dump_format import FORMAT, DumpReader, End, Header, TableHeader

@@ -16,7 +16,7 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.states import CallStatus
@@ -51,7 +51,7 @@ class CallSamples(Repository):
         if seconds := self.database.rows(long)[0][0]:
             return float(seconds)
         latest = CallRow.select(CallRow.network, CallRow.socket, CallRow.status).where(
-            CallRow.processor == processor_of(socket)
+            CallRow.processor == processor_of(SocketName(socket))
         )
         latest = latest.order_by(CallRow.at.desc()).limit(_LATEST)
         is_short = (latest.c.network == network) & (latest.c.socket == socket)
@@ -59,7 +59,7 @@ class CallSamples(Repository):
         return 0.0 if self.database.rows(short.limit(1)) else None
 
     @reading
-    def longest_batch(self, network: str, socket: str, size: int) -> float | None:
+    def longest_batch(self, network: str, socket: SocketName, size: int) -> float | None:
         """Return the seconds of the longest of the latest successful batches of a socket; None without any.
 
         If all were smaller than `size`, the time grows in proportion. A record has only its share as `duration`.

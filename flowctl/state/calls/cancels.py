@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from peewee import SQL
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import network_of, split_queue
+from flowctl.model.addresses import QueueName, network_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
@@ -119,7 +119,9 @@ class Cancels(Repository):
         put(self.database, [(call_id, sent) for sent in after.outgoing])
         write_omissions(self.database, after.records)
 
-    def _aftermath_of_value(self, call_id: CallId, queue: str, now: datetime) -> Aftermath | None:
+    def _aftermath_of_value(
+        self, call_id: CallId, queue: QueueName, now: datetime
+    ) -> Aftermath | None:
         """Return what follows for the gathers and joins that wait for a value in a join by a field.
 
         Raises:
@@ -291,7 +293,9 @@ def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) 
     delete(database, DroppedRow, DroppedRow.id.in_(keys))
 
 
-def _aftermath(collectors: Collectors, queue: str, message: Message, now: datetime) -> Aftermath:
+def _aftermath(
+    collectors: Collectors, queue: QueueName, message: Message, now: datetime
+) -> Aftermath:
     """Return what follows for the gathers and joins that wait for a cancelled message of a socket."""
     network, socket = split_queue(queue)
     call = call_of(

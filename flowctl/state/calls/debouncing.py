@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 
-from flowctl.model.addresses import named_queue, split_queue
+from flowctl.model.addresses import QueueName, named_queue, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import superseded_by
@@ -126,7 +126,9 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     return messages
 
 
-def _tickets(database: Database, collectors: Collectors, queue: str, message: Message) -> Tickets:
+def _tickets(
+    database: Database, collectors: Collectors, queue: QueueName, message: Message
+) -> Tickets:
     """Return the tickets of a held call at the socket with this queue; it may have completed a join or gather."""
     if slots := find_answered(database, [message.id]).get(message.id):
         network, socket = split_queue(queue)

@@ -13,7 +13,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
@@ -204,7 +204,7 @@ def _held_call(row: Row) -> HeldCall:
 
 def lock_held(database: Database, sockets: Iterable[str]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
-    lock_places(database, {(HELD, network_of(socket)) for socket in sockets})
+    lock_places(database, {(HELD, network_of(QueueName(socket))) for socket in sockets})
     if database.driver.lock:
         database.execute(_BY_INDEX)
 
@@ -256,7 +256,7 @@ def release_held(
     `is_decided` means that they are calls of approvals, whose workers are to carry out the decision.
     """
     calls = _remove(database, ids)
-    back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
+    back = [Outgoing(queue=QueueName(target or call.queue), message=call.message) for call in calls]
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOIN_TIMEOUT, Arrival, Slot
 from flowctl.model.calls.messages import REMOVED
@@ -51,7 +52,7 @@ def load_values(database: Database, *where: Any, limit: int | None = None) -> li
     return [(call, Slot(**dict(zip(names, row, strict=True)))) for call, *row in rows]
 
 
-def slot_of(socket: str, key: str, argument: str, message: Any) -> Slot:
+def slot_of(socket: QueueName, key: str, argument: str, message: Any) -> Slot:
     """Return a value from its columns as the database returns them."""
     decoded = SlotRow.message.python_value(message)
     return Slot(socket=socket, key=key, argument=argument, message=decoded)

@@ -23,6 +23,7 @@ from msgspec import structs
 from peewee import SQL, Case, fn
 
 from flowctl.errors import StateDenied
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.joining import (
     FIELD_KEY,
     Arrival,
@@ -195,7 +196,9 @@ class Joins(Repository):
         rows = self.database.rows(query.where(*where).limit(limit))
         return [found for row in rows if (found := self._load_gathering(*row)) is not None]
 
-    def _load_gathering(self, socket: str, key: str, arrived: int, total: int) -> Gathering | None:
+    def _load_gathering(
+        self, socket: QueueName, key: str, arrived: int, total: int
+    ) -> Gathering | None:
         query = SlotRow.select(SlotRow.message, CallRow.at)
         query = query.join(CallRow, on=(CallRow.id == SlotRow.call_id))
         query = query.where(SlotRow.socket == socket, SlotRow.key == key)
@@ -363,7 +366,7 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     most: Counter[Place] = Counter()
     replaced: set[tuple[str, str, str]] = set()
     for arrival in arrivals:
-        place = arrival.slot.socket, arrival.slot.key
+        place: tuple[str, str] = arrival.slot.socket, arrival.slot.key
         names[place] |= {*arrival.needs, arrival.slot.argument}
         most[place] += 1
         if arrival.mode == "latest":

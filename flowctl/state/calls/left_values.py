@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import structs
 from peewee import SQL
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tickets import ABSENT, is_gathered_value
@@ -77,7 +78,8 @@ class LeftValues(Repository):
         values = load_values(database, chosen, SQL(IS_LEFT))
         delete_values(database, [call_id for call_id, _ in values])
         moved = [
-            Outgoing(queue=target or slot.socket, message=_as_sent(slot)) for _, slot in values
+            Outgoing(queue=QueueName(target or slot.socket), message=_as_sent(slot))
+            for _, slot in values
         ]
         if target is not None:
             put(database, [(outgoing.message.id, outgoing) for outgoing in moved])

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.canvas import (
     Canvas,
     Funnel,
@@ -29,7 +30,7 @@ from flowctl.planning.canvas import at
 class OpenStep:
     """A step without a result."""
 
-    queue: str
+    queue: QueueName
     """That of its socket, under the name that it had when the canvas started."""
     path: Path | None = None
     """Its position, if its message was sent; None while it waits for an earlier step, or for a retry."""

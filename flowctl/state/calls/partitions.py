@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 from peewee import SQL
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.commits import Known
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
@@ -345,7 +346,7 @@ def _shared_limits(sockets: Sockets) -> dict[str, str]:
     """Return one socket for each limit with a name."""
     return {
         name: socket for socket, spec in sockets.items()
-        if (name := spec.limit_name(socket)) not in ("", socket)
+        if (name := spec.limit_name(QueueName(socket))) not in ("", socket)
     }  # fmt: skip
 
 

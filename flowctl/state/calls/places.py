@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta
 from operator import itemgetter
 
-from flowctl.model.addresses import network_of, processor_of, socket_of
+from flowctl.model.addresses import QueueName, network_of, processor_of, socket_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HoldReason, Place
 from flowctl.model.calls.messages import Outgoing
@@ -113,7 +113,7 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
     """Return the sockets that have one of these limits, and are paused or have a processor that takes no calls."""
     if not names:
         return set()
-    owner, networks = ProcessorRow, sorted({network_of(name) for name in names})
+    owner, networks = ProcessorRow, sorted({network_of(QueueName(name)) for name in names})
     paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
     is_likely = SocketRow.processor.in_([name for _, name in paused]) | IS_PAUSED
     fields = SocketRow.queue, SocketRow.spec, IS_PAUSED

@@ -14,7 +14,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, Tuple, fn
 
-from flowctl.model.addresses import is_trash
+from flowctl.model.addresses import QueueName, is_trash
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, alone
@@ -203,7 +203,13 @@ class Timers(Repository):
         elif rows and target:
             # A key that was sent again makes the same message.
             delete_rows(self.database, "timer", KEY, [(*row, target) for row in rows])
-            update(self.database, TimerRow, chosen, queue=target, in_trash=int(is_trash(target)))
+            update(
+                self.database,
+                TimerRow,
+                chosen,
+                queue=target,
+                in_trash=int(is_trash(QueueName(target))),
+            )
         return len(rows)
 
 

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.networks.name_history import NameChange, NameHistory, Span
 from flowctl.state.db.catalogue import TABLES
 from flowctl.state.db.database import Database
@@ -129,7 +130,7 @@ class ScopedDatabase:
             for seq, at, old, new in self._database.execute(_CHANGES_OF_NETWORKS).fetchall()
         ]
         history = NameHistory(changes)
-        return tuple(span for name in self._networks for span in history.spans(f"{name}."))
+        return tuple(span for name in self._networks for span in history.spans(queue_prefix(name)))
 
     def rows(self, query: Any) -> list[tuple[Any, ...]]:
         """Execute a peewee query and return its rows as tuples of values."""

@@ -14,7 +14,7 @@ from msgspec import Struct
 from peewee import SQL, BigIntegerField, Node, TextField, fn
 
 from flowctl.errors import Conflict, InvalidInput, NotFound
-from flowctl.model.addresses import split_address
+from flowctl.model.addresses import Address, has_network, split_address
 from flowctl.model.calls.calls import Event
 from flowctl.model.ids import new_id
 from flowctl.model.networks.naming import nearest
@@ -114,8 +114,8 @@ def find(
         NotFound: there is none.
         InvalidInput: several networks have one.
     """
-    if "/" in name and hasattr(table, "network"):
-        network, name = split_address(name)
+    if has_network(name) and hasattr(table, "network"):
+        network, name = split_address(Address(name))
     # Danger: an empty name matches any object, so a single existing object would be found
     if not name:
         raise NotFound(kind, name)

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec import structs
 from peewee import SQL, fn
 
+from flowctl.model.addresses import split_queue
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
@@ -263,7 +264,7 @@ class Scheduling(Repository):
         if not self.database.change(statement):
             return False
         if fire.missed:
-            network, _, socket = fire.socket.partition(".")
+            network, socket = split_queue(fire.socket)
             record(self.database, "schedule", socket, "missed", fire.missed, network)
         return True
 

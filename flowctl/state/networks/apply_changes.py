@@ -9,6 +9,7 @@ from msgspec import structs
 
 from flowctl.errors import Conflict
 from flowctl.model.addresses import (
+    SocketName,
     has_network,
     named_queue,
     processor_of,
@@ -238,7 +239,7 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
 
 
 def _socket(database: Database, network: str, change: Change) -> None:
-    processor = processor_of(change.name)
+    processor = processor_of(SocketName(change.name))
     if change.action == "remove":
         end_waits(database, named_queue(network, change.name))
         _delete(database, SocketRow, network, change.name)

@@ -8,7 +8,7 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import named_queue, queue_of, socket_prefix
+from flowctl.model.addresses import SocketName, named_queue, processor_queue_prefix, queue_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
@@ -73,7 +73,7 @@ def _protect_approvals(database: Database, changes: Changes) -> None:
             for spec in (change.before, change.after)
         )
         if before and not after:
-            row, prefix = HeldCallRow, socket_prefix(named_queue(changes.network, change.name))
+            row, prefix = HeldCallRow, processor_queue_prefix(changes.network, change.name)
             own = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
             where = row.socket.in_(own), row.reason == HoldReason.APPROVAL
             if held := count(database, row, *where):
@@ -104,7 +104,7 @@ def _follow_targets(database: Database, changes: Changes) -> None:
             continue
         if before.target == after.target:
             continue
-        old, new = (queue_of(changes.network, spec.target) for spec in (before, after))
+        old, new = (queue_of(changes.network, SocketName(spec.target)) for spec in (before, after))
         values, counts = (
             [table.socket == old, _begins(table.key, f"{change.name}:")]
             for table in (SlotRow, GatheringRow)
@@ -151,7 +151,9 @@ def _follow_arguments(database: Database, changes: Changes) -> None:
     names: dict[str, list[tuple[str, str]]] = defaultdict(list)
     for old, new in pairs:
         if (old.target, old.argument) not in filled:
-            names[queue_of(changes.network, old.target)].append((old.argument, new.argument))
+            names[queue_of(changes.network, SocketName(old.target))].append(
+                (old.argument, new.argument)
+            )
     by_plug = fn.EXISTS(
         CallRow.select(SQL("1")).where(CallRow.id == SlotRow.call_id, CallRow.plug != "")
     )

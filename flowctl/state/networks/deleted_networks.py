@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+from flowctl.model.addresses import queue_prefix
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import insert, select, update
@@ -18,7 +19,7 @@ from flowctl.state.networks import name_changes
 
 def has_records(database: Database, name: str) -> bool:
     """Return whether a deleted network has left records under a name that no network has."""
-    if name_changes.history(database).present(f"{name}.") != f"{name}.":
+    if name_changes.history(database).present(queue_prefix(name)) != queue_prefix(name):
         return False  # its network was renamed, and the history of names keeps their records apart
     tables = (JournalRow, CallRow)
     return any(select(database, [table.id], table.network == name, limit=1) for table in tables)
@@ -42,7 +43,7 @@ def close_records(database: Database, name: str) -> bool:
             "since": span.since or EPOCH,
             "until": span.until or now,
         }
-        for span in name_changes.history(database).spans(f"{name}.")
+        for span in name_changes.history(database).spans(queue_prefix(name))
     )
     insert(database, DeletedNetworkRow, periods)
     update(database, JournalRow, [JournalRow.network == name], is_of_deleted=True)
@@ -53,5 +54,5 @@ def name_taken_at(database: Database, name: str) -> datetime | None:
     """Return when a network got its name from a deleted or renamed one; None if it is the first with it."""
     ends = select(database, [DeletedNetworkRow.until], DeletedNetworkRow.name == name)
     changes = name_changes.history(database).changes
-    taken = (change.at for change in changes if change.old == f"{name}." and not change.new)
+    taken = (change.at for change in changes if change.old == queue_prefix(name) and not change.new)
     return max([*(until for (until,) in ends), *taken], default=None)

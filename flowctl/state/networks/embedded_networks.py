@@ -12,7 +12,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound, Refused
-from flowctl.model.addresses import address_prefix, network_in
+from flowctl.model.addresses import Address, address_prefix, network_in
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import DesiredState
 from flowctl.model.networks.embedding import declared_spec
@@ -179,7 +179,7 @@ def follow_renaming(
 
     `old` and `new` are such as `shop/` or `shop/price.`. `plugs` are the new names of plugs of that network.
     """
-    home = network_in(old)
+    home = network_in(Address(old))
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
     for network, name, spec in select(database, fields, _SPEC.contains('"wiring":[{')):
         # Within its own network, an address does not contain the network.

@@ -11,7 +11,15 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import DEAD, TRASH, address_of, network_of, processor_of
+from flowctl.model.addresses import (
+    DEAD,
+    TRASH,
+    QueueName,
+    SocketName,
+    address_of,
+    network_of,
+    processor_of,
+)
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.cluster.rollouts import SCHEDULER
@@ -114,7 +122,7 @@ def _affected_processors(
     named = [name.partition("/")[::2] for name in entry.objects]
     found: dict[str, set[str]] = {}
     for queue in (name for kind, name in named if kind == "queue"):
-        found.setdefault(network_of(queue), set()).update(_consumers(database, queue))
+        found.setdefault(network_of(QueueName(queue)), set()).update(_consumers(database, queue))
     # New workers for the same recipe are no difference, nor are changes of calls.
     others = {name for kind, name in named if kind == "processor" and not entry.undoes}
     if changed or others or any(kind in {"secret", "network"} for kind, _ in named):
@@ -127,7 +135,7 @@ def _processors(changed: Difference) -> set[str]:
     if changed.kind in {"processor", "requested", "gate"}:
         return {changed.name}
     if changed.kind in {"socket", "code", "pause"}:
-        return {processor_of(changed.name)}
+        return {processor_of(SocketName(changed.name))}
     if changed.kind == "lock":
         return {changed.name.removeprefix("processor/")}
     if changed.kind not in {"plug", "deployment"}:
@@ -146,6 +154,6 @@ def _consumers(database: Database, queue: str) -> set[str]:
     origin, _, number = queue.rpartition(TRASH)
     queue = origin if "." in origin and "." not in number else queue
     direct = select(database, [SocketRow.processor], SocketRow.queue == queue.removesuffix(DEAD))
-    own = PlugRow.network == network_of(queue)
+    own = PlugRow.network == network_of(QueueName(queue))
     carried = select(database, [PlugRow.source, PlugRow.target], own, PlugRow.queue == queue)
     return {processor_of(name) for row in (*direct, *carried) for name in row}

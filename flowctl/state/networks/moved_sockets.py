@@ -7,6 +7,14 @@ from datetime import datetime
 from msgspec import structs
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import (
+    SocketName,
+    address_of,
+    named_queue,
+    processor_of,
+    queue_of,
+    queue_prefix,
+)
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.states import ACTIVE, CallStatus
@@ -37,7 +45,7 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     """
     network = changes.network
     moved = moves(changes)
-    homes = {name.partition(".")[0] for name in moved.values()}
+    homes = {processor_of(SocketName(name)) for name in moved.values()}
     first = [change for change in changes.of("processor", "add") if change.name in homes]
     _prepare(database, changes, is_restored=as_of is not None)
     removes = changes.of("socket", "remove")
@@ -66,7 +74,7 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
     if moves(changes):
         _protect_joins(database, changes)
     if changes.of("network", "add") and not is_restored:
-        name_changes.forget_former_values(database, f"{changes.network}.")
+        name_changes.forget_former_values(database, queue_prefix(changes.network))
         deleted_networks.close_records(database, changes.network)
 
 
@@ -87,7 +95,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
         if former:
             update(database, SocketRow, [SocketRow.id == id_], id=former[0][0])
         else:
-            delete(database, FireRow, FireRow.socket == f"{network}.{name}")
+            delete(database, FireRow, FireRow.socket == named_queue(network, name))
             new.append({"id": id_, "network": network, "key_scope": scope, "at": created_at})
     insert_many(database, row, new)
 
@@ -99,7 +107,9 @@ def _record_others(
     network = changes.network
     for old, new in renames(changes, flow_queries.spec(database, network)).items():
         if old not in moved:
-            name_changes.rename(database, f"{network}.{old}", f"{network}.{new}", merges=True)
+            name_changes.rename(
+                database, named_queue(network, old), named_queue(network, new), merges=True
+            )
             if old in paused:
                 socket_pauses.write_pause(database, network, new, paused=True)
 
@@ -110,11 +120,15 @@ def _move(database: Database, network: str, old: str, new: str) -> None:
     from flowctl.state.accounts.tokens import Tokens
 
     where = exactly(SocketRow, network=network, name=old)
-    values = {"name": new, "processor": new.partition(".")[0], "queue": f"{network}.{new}"}
+    values = {
+        "name": new,
+        "processor": processor_of(SocketName(new)),
+        "queue": named_queue(network, new),
+    }
     update(database, SocketRow, where, **values)
-    name_changes.rename(database, f"{network}.{old}", f"{network}.{new}")
+    name_changes.rename(database, named_queue(network, old), named_queue(network, new))
     if Accounts(database).current() is None:  # else the server does it
-        Tokens(database).follow_sockets(f"{network}/{old}", f"{network}/{new}")
+        Tokens(database).follow_sockets(address_of(network, old), address_of(network, new))
 
 
 def _after_moves(changes: Changes, moved: dict[str, str]) -> list[Change]:
@@ -135,7 +149,9 @@ def _protect_joins(database: Database, changes: Changes) -> None:
     """Refuse a move after which waiting values would never meet the others: they are matched by their plug."""
     network = changes.network
     for plug in meeting_plugs(changes, flow_queries.spec(database, network)):
-        if waiting := count(database, SlotRow, SlotRow.socket == f"{network}.{plug.target}"):
+        if waiting := count(
+            database, SlotRow, SlotRow.socket == queue_of(network, SocketName(plug.target))
+        ):
             name = plug_name(plug)
             raise Refused(
                 f"the move would rename the plug {name}, while {plug.target} holds {plural(waiting, 'value')}",

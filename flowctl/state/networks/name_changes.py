@@ -13,8 +13,18 @@ from typing import Any
 from peewee import SQL, Value, fn
 
 from flowctl.errors import Refused
+from flowctl.model.addresses import (
+    DEAD,
+    QueueName,
+    named_queue,
+    network_of,
+    queue_prefix,
+    socket_of,
+    socket_prefix,
+    split_queue,
+    split_socket,
+)
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
-from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import CallStatus
 from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.canvas_tables import CanvasRow
@@ -54,24 +64,24 @@ def socket_names(database: Database, network: str) -> SocketNames:
     names = {queue: name for name, queue, _ in rows}
     scopes = {name: scope or queue for name, queue, scope in rows}
     former = sorted(found.former(names).items(), key=lambda item: item[1][1])
-    present = {old.partition(".")[2]: names[queue] for old, (queue, _) in former}
+    present: dict[str, str] = {socket_of(old): names[queue] for old, (queue, _) in former}
     present = {old: name for old, name in present.items() if old not in scopes}
     scopes |= {old: scopes[name] for old, name in present.items()}
-    others = {name: scope for name, scope in scopes.items() if scope != f"{network}.{name}"}
+    others = {name: scope for name, scope in scopes.items() if scope != named_queue(network, name)}
     return SocketNames(present, others)
 
 
-def rename(database: Database, old: str, new: str, *, merges: bool = False) -> None:
+def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool = False) -> None:
     """Record the new name of a queue, or of all that begin with a name and a dot; waiting work follows.
 
     Unless it `merges` into a queue that exists, it inherits only the messages of a removed object of that name.
     """
-    network = new.partition(".")[0]
-    former_network = old.partition(".")[0]
+    network = network_of(new)
+    former_network = network_of(old)
     if network != former_network:
         _follow_network(database, former_network, network)
     else:
-        _follow_socket(database, network, old.partition(".")[2], new.partition(".")[2])
+        _follow_socket(database, network, socket_of(old), socket_of(new))
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
@@ -81,7 +91,7 @@ def rename(database: Database, old: str, new: str, *, merges: bool = False) -> N
     if old.endswith("."):
         record(database, "queue", old, _RENAMING, new, network)
     else:
-        record(database, "plug", old.partition(".")[2], _RENAMING, new.partition(".")[2], network)
+        record(database, "plug", socket_of(old), _RENAMING, socket_of(new), network)
 
 
 def _follow_network(database: Database, old: str, new: str) -> None:
@@ -111,7 +121,7 @@ def forget_former_values(database: Database, name: str) -> None:
     forget_used_values(database, is_covered(SlotRow.socket, name))
 
 
-def take(database: Database, name: str) -> str:
+def take(database: Database, name: QueueName) -> str:
     """Record the name of a new network (`shop.`) or socket if another one had it; return the scope of its keys.
 
     Raises:
@@ -120,7 +130,7 @@ def take(database: Database, name: str) -> str:
     found = history(database)
     if found.present(name) != name:
         _refuse_in_use(database, name, found.present(name))
-        _write(database, name.partition(".")[0], name, "", keeps_keys=False)
+        _write(database, network_of(name), name, "", keeps_keys=False)
         found = history(database)
     return found.key_scope(name)
 
@@ -132,9 +142,9 @@ def confirm_names(database: Database, network: str) -> None:
         return
     sockets = select(database, [SocketRow.queue], SocketRow.network == network)
     plugs = select(database, [PlugRow.name], PlugRow.network == network)
-    names = [f"{network}.", *(queue for (queue,) in sockets)]
+    names = [queue_prefix(network), *(queue for (queue,) in sockets)]
     # A plug may have kept a name that begins with the former one of its processor, and its messages.
-    kept = {f"{network}.{name}" for (name,) in plugs}
+    kept = {named_queue(network, name) for (name,) in plugs}
     for name in sorted([*names, *kept]):
         if found.present(name) != name:
             if name not in kept:
@@ -143,7 +153,7 @@ def confirm_names(database: Database, network: str) -> None:
             found = history(database)
 
 
-def _refuse_in_use(database: Database, name: str, present: str) -> None:
+def _refuse_in_use(database: Database, name: QueueName, present: str) -> None:
     """Refuse to reuse a former name while messages are addressed to it, or a running call will do so."""
     is_running = CallRow.status.in_([CallStatus.RECEIVED, CallStatus.RUNNING]), SQL(IS_UNFINISHED)
     running = select(database, [CallRow.id], _in_span(Span(name)), *is_running, limit=1)
@@ -165,9 +175,9 @@ def _refuse_in_use(database: Database, name: str, present: str) -> None:
         )
 
 
-def _find_open_canvas(database: Database, name: str) -> str:
+def _find_open_canvas(database: Database, name: QueueName) -> str:
     """Return a canvas that began with a former name of a network or socket, and may continue; else empty."""
-    network, _, socket = name.partition(".")
+    network, socket = split_queue(name)
     text = CanvasRow.canvas.cast("TEXT")
     is_own = CallRow.network == network
     if socket:
@@ -201,7 +211,9 @@ def _write(database: Database, network: str, old: str, new: str, *, keeps_keys: 
     insert(database, NameChangeRow, [row | {"at": database.clock.now()}])
 
 
-def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool) -> None:
+def _rename_waiting(
+    database: Database, old: QueueName, new: QueueName, *, is_network: bool
+) -> None:
     """Rename the sockets of waiting values, of held calls and of the trash.
 
     What waits at a removed socket keeps its name, like the queue with its other messages.
@@ -214,7 +226,7 @@ def _rename_waiting(database: Database, old: str, new: str, *, is_network: bool)
     lock_socket_names(database, is_changing=True)
     for column in catalogue.following_columns(table_life.Name.FULL_SOCKET):
         rename_in(database, column, old, new, *is_of_present(column))
-    lock_places(database, [(HELD, old.partition(".")[0])])
+    lock_places(database, [(HELD, network_of(old))])
     has_socket = is_of_present(HeldCallRow.socket)
     # The queue of a plug may begin with the name of a processor, and keep it.
     is_processor = old.endswith(".") and not is_network
@@ -252,7 +264,7 @@ def rows_of_network(declared: table_life.Declaration, network: str) -> Any:
         case table_life.InColumn(column=column):
             return declared.column(column) == network
         case table_life.InFullName(column=column):
-            return is_covered(declared.column(column), f"{network}.")
+            return is_covered(declared.column(column), queue_prefix(network))
         case table_life.InRecord():
             return declared.table.network == network
         case _:
@@ -269,9 +281,9 @@ def calls_under_all_names(database: Database, network: str, processor: str, sock
     found = history(database)
     if not found.renamings:
         return None
-    inner = socket or (f"{processor}." if processor else "")
+    inner = socket or (socket_prefix(processor) if processor else "")
     networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
-    names = [f"{name}.{inner}" for name in networks]
+    names = [named_queue(name, inner) for name in networks]
     spans = [span for name in names for span in found.spans(name)]
     # Without those that have no calls any more, queries can use the order of an index again.
     spans = [span for span in spans if span.name in names or _has_calls(database, span)]
@@ -282,7 +294,7 @@ def calls_under_all_names(database: Database, network: str, processor: str, sock
         own = CallRow.socket == socket if socket else CallRow.processor == processor
         conditions.append(own & CallRow.network.not_in(networks))
     either = reduce(or_, conditions, Value(1) == 0)
-    is_consistent = not (socket and processor) or socket.startswith(f"{processor}.")
+    is_consistent = not (socket and processor) or socket.startswith(socket_prefix(processor))
     return either if is_consistent else None
 
 
@@ -291,8 +303,8 @@ def _has_calls(database: Database, span: Span) -> bool:
 
 
 def _in_span(span: Span) -> Any:
-    network, _, inner = span.name.partition(".")
-    processor, _, socket = inner.partition(".")
+    network, inner = split_queue(span.name)
+    processor, socket = split_socket(inner)
     where = [CallRow.network == network]
     if processor:
         where.append(CallRow.processor == processor)

@@ -6,6 +6,7 @@ from typing import Any
 
 from peewee import SQL, fn
 
+from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.messages import PURGED
 from flowctl.state.db import catalogue, table_life
 from flowctl.state.db.database import Database
@@ -59,7 +60,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 
 def _purge(database: Database, network: str) -> dict[str, int]:
     """Delete records, and the values of joins that were used; the others go to the trash with their queues."""
-    is_at_socket = name_changes.is_covered(SlotRow.socket, f"{network}.")
+    is_at_socket = name_changes.is_covered(SlotRow.socket, queue_prefix(network))
     delete(database, SlotRow, is_at_socket, SQL(f"NOT {IS_LEFT}"))
     is_own = name_changes.calls_under_all_names(database, network, "", "")
     if is_own is None:
@@ -94,8 +95,8 @@ def _purged(kind: type) -> list[table_life.Declaration]:
 
 def _is_of_network(database: Database, table: Any, network: str) -> Any:
     """Return the condition for the events or tags under the name of a network, since it has that name."""
-    spans = name_changes.history(database).spans(f"{network}.")
-    present = (span for span in spans if span.name == f"{network}." and not span.until)
+    spans = name_changes.history(database).spans(queue_prefix(network))
+    present = (span for span in spans if span.name == queue_prefix(network) and not span.until)
     since = next((span.since for span in present), None)
     is_named = table.network == network
     return is_named & (table.at >= since) if since else is_named

@@ -14,6 +14,8 @@ from msgspec import structs
 
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import (
+    Address,
+    SocketName,
     address_of,
     address_prefix,
     has_network,
@@ -90,7 +92,7 @@ def _check_changed_ends(database: Database, changes: Changes) -> None:
         return
     for plug in links(database):
         network, socket = split_address(_outer_end(plug.spec))
-        if network == changes.network and changed & {socket, processor_of(socket)}:
+        if network == changes.network and changed & {socket, processor_of(SocketName(socket))}:
             try:
                 _check_plug(database, plug.spec)
             except Refused as error:
@@ -114,7 +116,7 @@ def _check_cycles(database: Database, changes: Changes) -> None:
             )
             edges[source][target] = None
     for cycle in cycles(edges):
-        passed = {network_in(socket) for socket in cycle}
+        passed = {network_in(Address(socket)) for socket in cycle}
         if len(passed) > 1 and changes.network in passed:
             raise Refused(
                 f"a cycle through several networks: {' -> '.join(cycle)}",
@@ -132,9 +134,9 @@ def _connected_networks(between: Sequence[Plug], network: str) -> set[str]:
     return found
 
 
-def _outer_end(spec: PlugSpec) -> str:
+def _outer_end(spec: PlugSpec) -> Address:
     """Return the end of a plug that is in another network than the plug."""
-    return spec.target if leaves_network(spec) else spec.source
+    return Address(spec.target if leaves_network(spec) else spec.source)
 
 
 def refuse_linked(database: Database, network: str, name: str = "") -> None:
@@ -164,7 +166,7 @@ def _check_plug(database: Database, spec: PlugSpec) -> None:
         return
     address = _outer_end(spec)
     network, name = split_address(address)
-    processor, own = split_socket(name)
+    processor, own = split_socket(SocketName(name))
     where = exactly(ProcessorRow, network=network, name=processor)
     owner = next((found.spec for found in flow_queries.processors(database, *where)), None)
     socket = next((item for item in owner.sockets if item.name == own), None) if owner else None
@@ -177,7 +179,7 @@ def _check_plug(database: Database, spec: PlugSpec) -> None:
         _check_source(address, owner, structs.replace(spec, source=name, target=f"/{spec.target}"))
 
 
-def _check_target(address: str, owner: ProcessorSpec, socket: SocketSpec) -> None:
+def _check_target(address: Address, owner: ProcessorSpec, socket: SocketSpec) -> None:
     if owner.type is ProcessorType.DATA or (owner.type in CANVASES and socket.name == COMPLETE):
         raise Refused(f"{address} has no input", remedy="lead the plug to another socket")
     if socket.wait_all:
@@ -194,7 +196,7 @@ def _check_source(address: str, owner: ProcessorSpec, spec: PlugSpec) -> None:
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
     if owner.type in CANVASES and spec.source == socket_name(owner.name, START):
-        end = socket_name(processor_of(address), COMPLETE)
+        end = socket_name(processor_of(SocketName(address)), COMPLETE)
         raise Refused(f"{address} has no output", remedy=f"lead the plug from {end}")
     notes = Notes()
     check_ends("plug", spec, {owner.name: owner}, notes)

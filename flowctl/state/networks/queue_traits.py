@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flowctl.model.addresses import network_of
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import PRIORITIES, rank_of
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.state.db.bulk_sql import delete_keys, insert_new
@@ -47,7 +47,7 @@ class QueueTraits(Repository):
             self.add(queue, EXPIRES)
 
     @reading
-    def owner(self, queue: str) -> tuple[Socket, Plug | None] | None:
+    def owner(self, queue: QueueName) -> tuple[Socket, Plug | None] | None:
         """Return the socket that consumes a queue, and the plug if it is that of one; None for other queues."""
         database, network = self.database, network_of(queue)
         own = SocketRow.network == network

@@ -16,6 +16,7 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.errors import Conflict
+from flowctl.model.addresses import QueueName, queue_prefix, split_queue
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
 from flowctl.model.networks.name_history import NameHistory, covers
@@ -213,7 +214,10 @@ class _Search:
         """Return the newest matches, one for each run."""
         first, *others = self._selector
         history = name_changes.history(self._database)
-        names = [network, *(span.name.removesuffix(".") for span in history.spans(f"{network}."))]
+        names = [
+            network,
+            *(span.name.removesuffix(".") for span in history.spans(queue_prefix(network))),
+        ]
         found = self.few() if others or network else None
         if found is None:
             where = [self.includes(term, RunTagRow.run_id) for term in others]
@@ -273,9 +277,9 @@ class _Search:
 
 def _is_in(history: NameHistory, match: Match, network: str) -> bool:
     """Return whether a match is in a network, perhaps under a former name of it."""
-    return (
-        network == match.network or history.present(f"{match.network}.", match.at) == f"{network}."
-    )
+    return network == match.network or history.present(
+        queue_prefix(match.network), match.at
+    ) == queue_prefix(network)
 
 
 def _has(row: Any, column: str, term: str) -> Any:
@@ -295,7 +299,7 @@ def _key_matches(database: Database, key: str, *, with_webhooks: bool) -> Iterat
         is_held = held.call_id.in_(some), SQL("reason <> 'ended'")
         rows += select(database, [held.run_id, held.socket, held.since], *is_held)
         for run_id, queue, at in rows:
-            network, _, socket = queue.partition(".")
+            network, socket = split_queue(queue)
             yield Match(run_id, network, socket, at, key)
         recorded = [CallRow.run_id, CallRow.network, CallRow.socket, CallRow.at]
         for run_id, network, socket, at in select(database, recorded, CallRow.id.in_(some)):
@@ -328,4 +332,4 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     calls = {keyed_call_id(scope, key): queue for scope, queue in scopes}
     reused = look_up(database, _REUSED, [(id_,) for id_ in calls])
     calls |= {latest: calls[first] for first, latest in reused}
-    return [KeyedCall(id_, queue) for id_, queue in calls.items()]
+    return [KeyedCall(id_, QueueName(queue)) for id_, queue in calls.items()]

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import address_of, processor_of, split_address
+from flowctl.model.addresses import Address, SocketName, address_of, processor_of, split_address
 from flowctl.model.networks.flow import Original, ProcessorSpec
 from flowctl.recipe.load.new_names import renamed_socket
 from flowctl.state.db.database import Database
@@ -35,14 +35,14 @@ class RenamedCopy(Struct, frozen=True, kw_only=True):
     """With the new name of the original, or of the processor that stands for its network."""
 
 
-def users(database: Database, address: str) -> list[str]:
+def users(database: Database, address: Address) -> list[str]:
     """Return the other networks with copies of a network (`tax/`) or of a processor (`tax/rate.`).
 
     Networks that the user cannot see are left out.
     """
     network, name = split_address(address)
     if name:
-        processor = processor_of(name)
+        processor = processor_of(SocketName(name))
         found = {copy.network for copy in copies(database, network, processor, processor)}
     else:
         found = set(embedded_networks.users(database.unlimited, network))

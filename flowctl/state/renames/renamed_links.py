@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from msgspec import structs
 
 from flowctl.errors import Refused
-from flowctl.model.addresses import network_in
+from flowctl.model.addresses import Address, network_in
 from flowctl.model.networks.flow import Plug, Processor
 from flowctl.model.networks.naming import kept_name, plug_queue
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
@@ -21,7 +21,7 @@ from flowctl.state.db.tables import NetworkRow, PlugRow, ProcessorRow
 from flowctl.state.networks import flow_queries, network_links
 
 
-def users(database: Database, address: str) -> list[str]:
+def users(database: Database, address: Address) -> list[str]:
     """Return the other networks that use sockets whose addresses begin so: `shop/` or `shop/price.`.
 
     Networks that the user cannot see are left out.
@@ -37,7 +37,7 @@ def rename(database: Database, old: str, new: str) -> None:
     Raises:
         Refused: the user cannot see one of these networks.
     """
-    plugs, callers = _plugs(database, old), _callers(database, old)
+    plugs, callers = _plugs(database, old), _callers(database, Address(old))
     for plug in plugs:
         if not is_visible(database, plug.network):
             raise _hidden_refusal(f"a plug that you cannot see connects {_end(plug, old)}")
@@ -66,7 +66,7 @@ def _end(plug: Plug, address: str) -> str:
     return next((end for end in ends if end.startswith(address)), "")
 
 
-def _callers(database: Database, address: str) -> list[Processor]:
+def _callers(database: Database, address: Address) -> list[Processor]:
     """Return the processors of other networks whose canvases call such sockets."""
     others = ProcessorRow.network != network_in(address)
     mentions = ProcessorRow.spec.cast("TEXT").contains(address)

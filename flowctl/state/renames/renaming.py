@@ -12,17 +12,24 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import Conflict
+from flowctl.model.addresses import (
+    Address,
+    QueueName,
+    address_of,
+    address_prefix,
+    named_queue,
+    network_of,
+    processor_queue_prefix,
+    queue_prefix,
+    socket_name,
+    socket_prefix,
+    socket_queue,
+)
 from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
 from flowctl.model.networks.name_history import NameHistory
-from flowctl.model.networks.naming import (
-    kept_name,
-    leaves_network,
-    plug_name,
-    plug_queue,
-    socket_queue,
-)
+from flowctl.model.networks.naming import kept_name, leaves_network, plug_name, plug_queue
 from flowctl.model.networks.secret import Secret
 from flowctl.recipe.load.copied_plugs import wait_all_sockets
 from flowctl.recipe.load.new_names import (
@@ -80,8 +87,8 @@ class Renaming(Repository):
     @reading
     def users(self, address: str) -> list[str]:
         """Return the other networks that use a network (`shop/`) or a processor (`shop/price.`)."""
-        linked = renamed_links.users(self.database, address)
-        return sorted({*linked, *renamed_copies.users(self.database, address)})
+        linked = renamed_links.users(self.database, Address(address))
+        return sorted({*linked, *renamed_copies.users(self.database, Address(address))})
 
     @writing
     def processor(self, network: str, old: str, new: str) -> None:
@@ -105,9 +112,13 @@ class Renaming(Repository):
     def _rename(self, network: str, old: str, new: str) -> None:
         where = exactly(ProcessorRow, network=network)
         found = flow_queries.processors(self.database, *where)
-        known = {f"{network}/{processor.name}" for processor in found}
-        _check_names(known, "processor", f"{network}/{old}", f"{network}/{new}")
-        renamed_links.rename(self.database, f"{network}/{old}.", f"{network}/{new}.")
+        known: set[str] = {address_of(network, processor.name) for processor in found}
+        _check_names(known, "processor", address_of(network, old), address_of(network, new))
+        renamed_links.rename(
+            self.database,
+            socket_prefix(address_of(network, old)),
+            socket_prefix(address_of(network, new)),
+        )
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         for processor in found:
             changed = renamed_processor(with_own_steps(processor.spec, network), old, new)
@@ -115,10 +126,10 @@ class Renaming(Repository):
         sockets = next(item.spec.sockets for item in found if item.name == old)
         for socket in sockets:
             values = {
-                "name": f"{new}.{socket.name}",
+                "name": socket_name(new, socket.name),
                 "queue": socket_queue(network, new, socket.name),
             }
-            place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
+            place = exactly(SocketRow, network=network, name=socket_name(old, socket.name))
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
         joins = wait_all_sockets(processor.spec for processor in found)
         names = {}
@@ -129,14 +140,21 @@ class Renaming(Repository):
             self._plug(network, plug.spec, changed_plug)
             names[plug.name] = plug_name(changed_plug)
         embedded_networks.follow_renaming(
-            self.database, f"{network}/{old}.", f"{network}/{new}.", names
+            self.database,
+            socket_prefix(address_of(network, old)),
+            socket_prefix(address_of(network, new)),
+            names,
         )
         self._follow_in_recipe(network, old, new, names)
         lock = exactly(ObjectLockRow, network=network, kind="processor", name=old)
         update(self.database, ObjectLockRow, lock, name=new)
         name_changes.follow_processor(self.database, network, old, new)
         if sockets:  # the plugs of a network that is used as a processor keep their queues
-            name_changes.rename(self.database, f"{network}.{old}.", f"{network}.{new}.")
+            name_changes.rename(
+                self.database,
+                processor_queue_prefix(network, old),
+                processor_queue_prefix(network, new),
+            )
         name_changes.confirm_names(self.database, network)
         record(self.database, "processor", new, "renamed", f"formerly {old}", network)
         bump_revision(self.database, network)
@@ -174,7 +192,9 @@ class Renaming(Repository):
         where = exactly(PlugRow, network=network, name=was)
         update(self.database, PlugRow, where, **values, **write_stamp(self.database))
         if name != was and not leaves_network(spec):
-            name_changes.rename(self.database, f"{network}.{was}", f"{network}.{name}")
+            name_changes.rename(
+                self.database, named_queue(network, was), named_queue(network, name)
+            )
 
     @writing
     def network(self, old: str, new: str, secrets: Sequence[Secret]) -> None:
@@ -191,9 +211,9 @@ class Renaming(Repository):
         _check_names(names, "network", old, new)
         flow_queries.refuse_in_rollout(self.database, old)
         follows_deleted = deleted_networks.close_records(self.database, new)
-        renamed_links.rename(self.database, f"{old}/", f"{new}/")
+        renamed_links.rename(self.database, address_prefix(old), address_prefix(new))
         renamed_copies.rename_network(self.database, old, new)
-        embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
+        embedded_networks.follow_renaming(self.database, address_prefix(old), address_prefix(new))
         for processor in flow_queries.processors(
             self.database, *exactly(ProcessorRow, network=old)
         ):
@@ -203,8 +223,10 @@ class Renaming(Repository):
         update(self.database, NetworkRow, where, name=new, **write_stamp(self.database))
         for table in (SocketRow, PlugRow):
             is_own = table.network == new
-            name_changes.rename_in(self.database, table.queue, f"{old}.", f"{new}.", is_own)
-        name_changes.rename(self.database, f"{old}.", f"{new}.")
+            name_changes.rename_in(
+                self.database, table.queue, queue_prefix(old), queue_prefix(new), is_own
+            )
+        name_changes.rename(self.database, queue_prefix(old), queue_prefix(new))
         name_changes.confirm_names(self.database, new)
         self._move_entries(old, new, follows_deleted=follows_deleted)
         tags.rename_network(self.database, old, new)
@@ -255,8 +277,10 @@ class Renaming(Repository):
 
 def _to_queue(slot: Slot) -> Outgoing:
     """Return the message of a value for the queue that it came from."""
-    plug, network = slot.message.plug, slot.socket.partition(".")[0]
-    return Outgoing(queue=f"{network}.{plug}" if plug else slot.socket, message=slot.message)
+    plug, network = slot.message.plug, network_of(slot.socket)
+    return Outgoing(
+        queue=QueueName(named_queue(network, plug) if plug else slot.socket), message=slot.message
+    )
 
 
 def _check_names(known: set[str], kind: str, old: str, new: str) -> None:

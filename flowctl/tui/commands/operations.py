@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import address_of, address_prefix
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
@@ -70,11 +70,12 @@ def _change(
 
 
 def _progress_message(control: Control, _target: Target, found: Processor) -> str:
-    return f"{found.network}/{health.check_progress(control, found.network, found.name).sentence}"
+    progress = health.check_progress(control, found.network, found.name)
+    return address_prefix(found.network) + progress.sentence
 
 
 def _pause_message(control: Control, _target: Target, found: Socket) -> str:
-    return f"{found.network}/{socket_pauses.describe(control, found)}"
+    return address_prefix(found.network) + socket_pauses.describe(control, found)
 
 
 def _address_message(_control: Control, target: Target, path: str) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 from textual.widget import Widget
 
-from flowctl.model.addresses import address_of, dead_queue, queue_of, socket_prefix
+from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.render.basics.lines import Line, Span, wrap_words
@@ -74,7 +74,11 @@ def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
         sure = ["-y"] if verb == "rm" else []
         if not kind:
             return line(
-                "flowctl", "queue", dead, dead_queue(queue_of(target.network, socket)), *sure
+                "flowctl",
+                "queue",
+                dead,
+                dead_queue(queue_of(target.network, SocketName(socket))),
+                *sure,
             )
         which = "--socket", socket, "--type", kind, *_selectors(target).options()
         return line("flowctl", *scope, "errors", verb, *which, *sure)

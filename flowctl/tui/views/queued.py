@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import DEAD, network_of
+from flowctl.model.addresses import DEAD, QueueName, address_of, network_of
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import Board, Row, board, in_order
@@ -34,8 +34,8 @@ _FIRST = ("id", "sent_at", "body", "reason", "delayed_until", "size", "attempt")
 _QUEUES = frozenset({"queue", "plug", "socket", "failure"})
 
 
-def _queue(target: Target) -> str:
-    return str(target.document["queue"])
+def _queue(target: Target) -> QueueName:
+    return QueueName(target.document["queue"])
 
 
 def _shows_queue(target: Target) -> bool:
@@ -194,7 +194,7 @@ class MessageView(TextView, AboutMessages):
 
         def read(control: Control) -> tuple[Message, Failure | None]:
             failure = failures.of_letter(control, name) if queue.endswith(DEAD) else None
-            return find(control, queue, name), failure
+            return find(control, QueueName(queue), name), failure
 
         return read
 
@@ -213,7 +213,10 @@ class MessageView(TextView, AboutMessages):
         queue, name = self.address()
         run = self.reading.value[0].run_id if self.reading.value else ""
         return Target(
-            "message", name, network_of(queue), {"queue": queue, "id": name, "run_id": run}
+            "message",
+            name,
+            network_of(QueueName(queue)),
+            {"queue": queue, "id": name, "run_id": run},
         )
 
     def do_enter(self) -> None:
@@ -227,7 +230,7 @@ class MessageView(TextView, AboutMessages):
 def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
-    seen = queues.peek(control, queue, limit=ROWS)
+    seen = queues.peek(control, QueueName(queue), limit=ROWS)
     depth = backlog.depths(control, [queue]).get(queue)
     table = in_order(messages(seen, control.clock.now()), _FIRST)
     return Peeked(queue, board(table), max(len(seen), depth.total - depth.unacked if depth else 0))
@@ -237,12 +240,12 @@ def _queue_of(control: Control, about: Target) -> str:
     if about.kind == "queue":
         return about.name
     if about.kind == "failure":
-        word = f"{about.network}/{about.name.partition(' ')[0]}"
+        word = address_of(about.network, about.name.partition(" ")[0])
         return queues.find(control, word, dead=True)
     return queues.find(control, about.address)
 
 
-def find(control: Control, queue: str, name: str) -> Message:
+def find(control: Control, queue: QueueName, name: str) -> Message:
     """Return a message of a queue.
 
     Raises:

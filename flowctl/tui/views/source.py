@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.config.settings import redact
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.commit import Commit
 from flowctl.model.networks.source import Source, SourceKind
 from flowctl.render.basics.highlighting import numbered
@@ -91,7 +91,7 @@ class SourceView(Browser):
 
         def read(control: Control) -> SourceReading:
             nonlocal last
-            found = processors.find(control, processor_of(about.address))
+            found = processors.find(control, processor_of(SocketName(about.address)))
             source = found.spec.source
             if source.kind is not SourceKind.GIT:
                 raise InvalidInput(f"the code of {found.name} is not in a git repository")

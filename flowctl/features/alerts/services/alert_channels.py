@@ -17,7 +17,7 @@ from flowctl.config.adaptor_urls import split_url
 from flowctl.errors import Misconfigured, NotFound, TimedOut
 from flowctl.features.alerts.rules.alert_rules import SEVERITIES
 from flowctl.features.alerts.services.alert_messages import AlertMessage, chat_text
-from flowctl.model.addresses import network_in
+from flowctl.model.addresses import Address, network_in
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.ids import CallId, derived_id
@@ -178,7 +178,7 @@ class SocketChannel(Channel):
         """Omit alerts that the messages themselves could cause: each would lead to the next."""
         if not super().accepts(alert):
             return False
-        if alert.network == network_in(self._address):
+        if alert.network == network_in(Address(self._address)):
             with suppress(NotFound):  # `send` reports it
                 return not self._is_own(alert, sockets.find(self._control, self._address))
         return True

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from flowctl.features.editor.rules.plug_ends import PlugEnd, PlugEnds
-from flowctl.model.addresses import socket_name
+from flowctl.model.addresses import SocketName, reference_to, socket_name
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.networks.flow import (
     Join,
@@ -53,7 +53,7 @@ def possible_plugs(
     filled = {(plug.target, plug.argument) for plug in spec.plugs}
     carriers = {
         from_completion(spec.processors, plug): wires
-        for plug in _candidates(ends.sockets[source], source, targets)
+        for plug in _candidates(ends.sockets[SocketName(source)], source, targets)
         if (wires := ends.carriers(plug))
     }
     starts = {source, *(wire.source for wires in carriers.values() for wire in wires)}
@@ -66,7 +66,7 @@ def possible_plugs(
     generators = [
         name
         for name in sorted(upstream - {source})
-        if name in ends.sockets and _is_generator(ends.sockets[name], read)
+        if name in ends.sockets and _is_generator(ends.sockets[SocketName(name)], read)
         if any(_is_scattered(start, name, ends.plugs) for start in starts)
     ]
     found += [
@@ -100,7 +100,9 @@ def _is_scattered(socket: str, generator: str, plugs: Sequence[PlugSpec]) -> boo
 def _can_gather(plug: PlugSpec, ends: PlugEnds) -> bool:
     """Return whether a plug can also wait for all results, and forward them as a list."""
     is_plain = plug.kind is PlugKind.RESULT and not (plug.argument or plug.route)
-    return is_plain and not (plug.allow_cycle or ends.sockets[plug.target].socket.wait_all)
+    return is_plain and not (
+        plug.allow_cycle or ends.sockets[SocketName(plug.target)].socket.wait_all
+    )
 
 
 def _upstream(socket: str, plugs: Sequence[PlugSpec]) -> set[str]:
@@ -176,7 +178,11 @@ def _candidates(source: PlugEnd, name: str, targets: Sequence[_PlugTarget]) -> I
         for argument in ("", *target.arguments):
             for kind, route in outcomes:
                 yield PlugSpec(
-                    source=name, target=target.name, kind=kind, route=route, argument=argument
+                    source=SocketName(name),
+                    target=reference_to(target.name),
+                    kind=kind,
+                    route=route,
+                    argument=argument,
                 )
 
 

@@ -25,7 +25,7 @@ from flowctl.features.editor.rules.form_document import (
     with_shared_user,
 )
 from flowctl.features.editor.rules.form_text import describe_kind, format_value, parse_value
-from flowctl.model.addresses import socket_name, split_socket
+from flowctl.model.addresses import SocketName, socket_name, split_socket
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load import canvases
@@ -195,7 +195,7 @@ def path_of(kind: str, name: str) -> Path:
     >>> path_of("socket", "price.total"), path_of("network", "shop")
     (('processors', 'price', 'sockets', 'total'), ())
     """
-    owner, own = split_socket(name)
+    owner, own = split_socket(SocketName(name))
     if kind == "socket":
         return ("processors", owner, "sockets", own)
     return () if kind == "network" else (f"{kind}s", name)

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.model.addresses import processor_of, short_name_of, socket_name
+from flowctl.model.addresses import SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.recipe.load.embedding import Networks, carriers, parts_of
 from flowctl.recipe.load.nodes import check_ends
@@ -36,7 +36,11 @@ class PlugEnds:
         }
         inside = {copy.name for copy in copies}
         self.sockets = {name: end for name, end in own.items() if processor_of(name) not in inside}
-        self.sockets |= {name: own[socket] for name, socket in names.items() if socket in own}
+        self.sockets |= {
+            SocketName(name): own[SocketName(socket)]
+            for name, socket in names.items()
+            if socket in own
+        }
         self.plugs = [wire for plug in spec.plugs for wire in self._carriers(plug, Notes())]
         """The plugs that carry the messages, also those within the networks that it uses."""
         self.plugs += [plug for part in parts for plug in part.plugs()]
@@ -74,7 +78,7 @@ class PlugEnds:
             chosen = {
                 word: part.user.open_sockets[word]
                 for word in words
-                if part and short_name_of(part.user.open_sockets[word]) != word
+                if part and short_name_of(SocketName(part.user.open_sockets[word])) != word
             }
             names = processor.open_sockets | chosen
             processors.append(

@@ -11,7 +11,7 @@ from flowctl.features.editor.rules.plug_ends import PlugEnds
 from flowctl.features.editor.views.network_editor import NetworkEditor
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
 from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.render.basics.lines import Line, Span, line
@@ -95,7 +95,7 @@ class PlugMenu:
         needed = {
             name: join_arguments(end.socket, function_of(end.processor, end.socket, read))
             for name in {plug.target for plug in plugs if plug.argument}
-            for end in [ends.sockets[name]]
+            for end in [ends.sockets[SocketName(name)]]
         }
         return [
             (_plug_line(plug, needed.get(plug.target, ())), partial(self._connect, plug, ends))

@@ -18,7 +18,7 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.features.graph.views.trial_notes import summary
 from flowctl.features.monitoring.rules.folded_graphs import shown_names
-from flowctl.model.addresses import address_of, processor_of, socket_name
+from flowctl.model.addresses import SocketName, address_of, processor_of, socket_name
 from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec
@@ -93,7 +93,7 @@ class TrialRunner:
     def _again(self, spec: NetworkSpec) -> list[Option]:
         """Return the option that repeats the last run with the present code; none if its socket is gone."""
         start = Start(spec, self._began.get(spec.name, ""))
-        if start.socket not in sockets_of(spec, processor_of(start.socket)):
+        if start.socket not in sockets_of(spec, processor_of(SocketName(start.socket))):
             return []
         payload = self._last[start.address]
         text = body_text(payload)
@@ -231,7 +231,7 @@ class TrialRunner:
         screen.trials[start.spec.name] = trial
         failed = failures(trial.calls)
         socket = failed[0].call.socket if failed else start.socket
-        if not self._draw(start, Item(trial.shown.get(processor_of(socket), socket))):
+        if not self._draw(start, Item(trial.shown.get(processor_of(SocketName(socket)), socket))):
             screen.show_message(f"{start.address}:{summary(trial).text}")
         elif failed and screen.panel is None:
             self._show_calls(trial)

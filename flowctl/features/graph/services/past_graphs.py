@@ -25,7 +25,7 @@ from flowctl.features.monitoring.services.flow_graphs import (
     depths_at,
     queue_samples,
 )
-from flowctl.model.addresses import address_prefix, processor_of, queue_prefix
+from flowctl.model.addresses import SocketName, address_prefix, processor_of, queue_prefix
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.flow import NetworkSpec, Processor, Topology
 from flowctl.model.networks.topology import topology_of
@@ -235,7 +235,7 @@ class _Records:
             for name, numbers in found.overlay.processors.items()
         }
         sockets = {
-            name: with_state(numbers, processors[processor_of(name)])
+            name: with_state(numbers, processors[processor_of(SocketName(name))])
             for name, numbers in found.overlay.sockets.items()
         }
         overlay = Overlay(plugs=found.overlay.plugs, processors=processors, sockets=sockets)

@@ -9,7 +9,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from flowctl.features.graph.drawing.cursor import Item
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import (
     NetworkSpec,
     Plug,
@@ -121,7 +121,7 @@ def describe_item(draft: Draft, item: Item) -> str:
         argument = f", argument {plug.argument}" if plug.argument else ""
         gather = f", gathers {plug.gather}" if plug.gather else ""
         return f"{plug.source} -> {plug.target}, {plug.kind}{argument}{gather}"
-    name = processor_of(item.name)
+    name = processor_of(SocketName(item.name))
     found = next((spec for spec in draft.spec.processors if spec.name == name), None)
     if found is None:
         return ""

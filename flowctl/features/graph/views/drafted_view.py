@@ -12,7 +12,7 @@ from flowctl.features.graph.views import drafted_graph, trial_notes
 from flowctl.features.graph.views.graph_zoom import GraphRequest
 from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
 from flowctl.features.monitoring.rules.live import Overlay
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.local_run import Trial
 from flowctl.model.networks.flow import NetworkSpec, Topology
 from flowctl.recipe.editing.draft import Draft
@@ -120,13 +120,13 @@ class DraftedView(GraphView):
     def do_mark_card(self) -> None:
         """Mark the processor of the selected card, or unmark it."""
         if target := self.target():
-            self.marked ^= {processor_of(target.name)}
+            self.marked ^= {processor_of(SocketName(target.name))}
             self.staged_changed()
 
     def selected_processors(self) -> list[str]:
         """Return the marked processors, or else the one of the selected card."""
         target = self.target()
-        here = [processor_of(target.name)] if target and target.kind in _CARDS else []
+        here = [processor_of(SocketName(target.name))] if target and target.kind in _CARDS else []
         return sorted(self.marked) or here
 
     def do_undo(self) -> None:
@@ -243,7 +243,7 @@ class DraftedView(GraphView):
         """Show which cards are marked, beside what the draft does to them."""
         drawn = self.graph_widget.sketch
         for name in drawn.drawing.layout.boxes if drawn and self.marked else ():
-            if processor_of(name) in self.marked:
+            if processor_of(SocketName(name)) in self.marked:
                 note = notes.get(Item(name))
                 notes[Item(name)] = Span(f"* {note.text if note else 'marked'}", Tone.CHIP)
 
@@ -264,5 +264,5 @@ def _warnings(draft: Draft) -> dict[Item, Span]:
     return {
         Item(name): Span(f"! needs {', '.join(missing)}", Tone.WARN)
         for socket, missing in unfed_arguments(draft.spec, recipes.source_text).items()
-        for name in (socket, processor_of(socket))
+        for name in (socket, processor_of(SocketName(socket)))
     }

@@ -19,7 +19,7 @@ from flowctl.features.graph.views.selection_panels import processors_of
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, with_sends
-from flowctl.model.addresses import network_in, processor_of
+from flowctl.model.addresses import Address, SocketName, network_in, processor_of
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.render.basics.lines import Span
@@ -155,12 +155,12 @@ class Graph(PanelledView):
             if edge := next(edges, None):
                 if seen.sketch.graph.of_tasks:
                     return seen.socket(edge.source)
-                return seen.processor(processor_of(edge.source))
+                return seen.processor(processor_of(SocketName(edge.source)))
             held = seen.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
             return Target("plug", item.name, network, document)
         if "/" in item.name:  # another network, or a socket in it, which this graph cannot edit
-            return Target("network", network_in(item.name))
+            return Target("network", network_in(Address(item.name)))
         return seen.processor(item.name) or seen.socket(item.name)
 
     @property

@@ -17,7 +17,7 @@ from flowctl.features.graph.views.graph_widget import GraphWidget
 from flowctl.features.graph.views.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
 from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import Reading
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import Processor, Topology
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
@@ -64,7 +64,7 @@ class GraphSnapshot:
     def socket(self, name: str) -> Target:
         """Return a socket of this network with its numbers, and the concurrency of its processor."""
         numbers = self.reading.overlay.sockets.get(name)
-        owner = self.processor(processor_of(name))
+        owner = self.processor(processor_of(SocketName(name)))
         scale = {"cpus": owner.document["cpus"]} if owner else {}
         named = [own for own in self.topology.sockets if own.name == name]
         document = {
@@ -182,8 +182,8 @@ class GraphView(View):
             return
         layout = drawn.drawing.layout
         if not item.is_edge and item.name not in layout.boxes.keys() | layout.wires:
-            owner = processor_of(item.name)
-            cards = [name for name in layout.boxes if processor_of(name) == owner]
+            owner = processor_of(SocketName(item.name))
+            cards = [name for name in layout.boxes if processor_of(SocketName(name)) == owner]
             item = Item(max(cards, key=self._urgency, default=item.name))
         if item.name in layout.boxes or item.name in layout.wires:
             self._pending_item = None
@@ -241,7 +241,7 @@ class GraphView(View):
         if item is None or item.is_edge or (new_zoom is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
             return item
         if near is Zoom.SOCKETS:
-            return Item(processor_of(item.name))
+            return Item(processor_of(SocketName(item.name)))
         sockets = self.seen.topology.sockets if self.seen else ()
         own = [socket.name for socket in sockets if socket.processor == item.name]
         return Item(max(own, key=self._urgency)) if own else None

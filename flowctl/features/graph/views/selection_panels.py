@@ -17,7 +17,7 @@ from flowctl.features.monitoring.rules.folded_graphs import fold_copies
 from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text import overview
-from flowctl.model.addresses import processor_of
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Topology
@@ -291,7 +291,7 @@ def _subject(topology: Topology, target: Target) -> activity.Subject:
         (p for p in topology.plugs if target.kind == "plug" and p.name == target.name), None
     )
     name = plug.spec.target if plug else target.name
-    owner = processor_of(name)
+    owner = processor_of(SocketName(name))
     owners = processors_of(topology, owner)
     socket = name if name != owner and owners == (owner,) else ""
     return activity.Subject(network, owners, socket, plug.name if plug else "")

@@ -14,6 +14,7 @@ from flowctl.features.monitoring.rules.bottleneck import Limit
 from flowctl.features.monitoring.rules.build import DELAY
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import SPAN, Reading
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Side, Sides
@@ -78,7 +79,7 @@ class Selected:
         """Return the notes, wrapped, and then the facts."""
         name = self.target.name
         plug = next((plug for plug in self.topology.plugs if plug.name == name), None)
-        owner = name.partition(".")[0]
+        owner = processor_of(SocketName(name))
         processor = next((item for item in self.topology.processors if item.name == owner), None)
         numbers = self.reading.overlay.of(name)
         if self.target.kind == "plug" and plug:
@@ -130,7 +131,7 @@ class Selected:
         name = self.target.name
         if limit.socket:
             return name in (limit.processor, limit.socket)
-        return name.partition(".")[0] == limit.processor
+        return processor_of(SocketName(name)) == limit.processor
 
     def _wait(self, wait: Wait) -> Note:
         text = wait.sentence(self.now, with_socket=self.target.name != wait.socket)
@@ -190,7 +191,7 @@ class Selected:
         full, empty = live.fills_in, live.drains_in
         until = f"; full in {span(full)}" if full is not None else ""
         until = until or (f"; empty in {span(empty)}" if empty else "")
-        advice = f"They wait for {plug.spec.target.partition('.')[0]}."
+        advice = f"They wait for {processor_of(plug.spec.target)}."
         keys = self._keys(("look.messages", "show the messages"))
         return Note("◇", f"{live.depth:,} waiting{trend}{until}", Tone.WAITING, advice, keys)
 

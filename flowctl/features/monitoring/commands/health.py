@@ -17,6 +17,7 @@ from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
 from flowctl.features.monitoring.services import doctor, status
 from flowctl.features.monitoring.services.status import Status
 from flowctl.features.monitoring.services.why import why as find_why
+from flowctl.model.addresses import address_of
 from flowctl.render.basics.table import to_document
 from flowctl.render.cluster import fleet as fleet_views
 from flowctl.render.cluster.health import findings, reasons
@@ -43,7 +44,9 @@ def show_status(ctx: typer.Context, management: Management = "") -> None:
         else:
             document = {"healthy": not found.problems, **to_document(found)}
             names = [f"agent/{agent.name}" for agent in found.agents]
-            names += [f"processor/{item.network}/{item.name}" for item in found.processors]
+            names += [
+                f"processor/{address_of(item.network, item.name)}" for item in found.processors
+            ]
             show_object("status", document, session.flags, names)
     if found.problems:
         raise typer.Exit(exit_codes.UNHEALTHY)

@@ -27,6 +27,7 @@ from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.services import certificates, checks
 from flowctl.features.monitoring.services.certificates import Certificate
+from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.findings import Finding
@@ -233,7 +234,7 @@ def queue_readings(
 ) -> Iterator[tuple[Subject, float | None]]:
     """Yield the measurements of a queue; unknown while the broker is unavailable."""
     name = spec.name
-    network = name.partition(".")[0]
+    network = network_of(QueueName(name))
     depth = depths.get(name)
     ready = float(depth.waiting) if depth else None
     if name.endswith(".dead"):
@@ -257,7 +258,7 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     processors = {(item.network, item.name): item for item in seen.fleet.processors}
     found: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
-        depth, network = seen.depths.get(queue), queue.partition(".")[0]
+        depth, network = seen.depths.get(queue), network_of(QueueName(queue))
         if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:

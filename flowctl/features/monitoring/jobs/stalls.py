@@ -26,6 +26,7 @@ from flowctl.features.monitoring.rules.stalls import (
     long_calls,
     socket_of,
 )
+from flowctl.model.addresses import QueueName, queue_of, split_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HoldReason
@@ -155,18 +156,18 @@ class StallMeter:
             self._longest_at = moment
         socket = socket_of(processor, call)
         batch_size = call.batch_size or (socket.batch.size if socket and socket.batch else 0)
-        key = f"{network}.{call.socket}", batch_size
+        key = queue_of(network, call.socket), batch_size
         if key not in self._longest:
             self._longest[key] = self._read_longest(*key)
         return self._longest[key]
 
-    def _read_longest(self, name: str, batch_size: int) -> float | None:
+    def _read_longest(self, name: QueueName, batch_size: int) -> float | None:
         """Return the seconds of the longest successful call or batch of a socket, also under its former names."""
         store = self._control.store
         samples = store.call_samples
         read = partial(samples.longest_batch, size=batch_size) if batch_size else samples.longest
-        names = {span.name for span in store.renaming.history().spans(name)}
-        durations = (read(*own.split(".", 1)) for own in names)
+        names = {span.name for span in store.renaming.history().spans(QueueName(name))}
+        durations = (read(*split_queue(own)) for own in names)
         return max((seconds for seconds in durations if seconds is not None), default=None)
 
 

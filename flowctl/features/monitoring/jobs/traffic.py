@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from functools import partial
 
 from flowctl.broker.base import Depth
-from flowctl.model.addresses import address_of, network_of, processor_of
+from flowctl.model.addresses import QueueName, SocketName, address_of, network_of, processor_of
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.calls.call_totals import OUTCOMES
 from flowctl.model.cluster.charts import BY_VERSION, Traffic, bucket_of
@@ -72,11 +72,13 @@ class TrafficMeter:
         versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
         for (network, socket, _, version), traffic in self._inputs.items():
             if version:
-                versions[address_of(network, processor_of(socket)), version].add(traffic)
+                versions[address_of(network, processor_of(SocketName(socket))), version].add(
+                    traffic
+                )
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth:
                 found["queue", queue].add(traffic)
-                found["network", network_of(queue)].add(traffic)
+                found["network", network_of(QueueName(queue))].add(traffic)
         return [
             Sample(at=now, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)
             for (kind, name), traffic in found.items()
@@ -97,7 +99,9 @@ class TrafficMeter:
         if not inputs:
             return []
         plugs = {(plug.network, plug.name): plug.queue for plug in model.plugs}
-        sockets = {(socket.network, socket.name): socket.queue for socket in model.sockets}
+        sockets: dict[tuple[str, str], str] = {
+            (socket.network, socket.name): socket.queue for socket in model.sockets
+        }
         return [
             (queue, traffic)
             for (network, socket, plug, _), traffic in inputs.items()

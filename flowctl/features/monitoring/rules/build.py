@@ -16,10 +16,14 @@ from types import MappingProxyType
 from msgspec import Struct, structs
 
 from flowctl.model.addresses import (
+    Address,
+    SocketName,
+    SocketReference,
     address_prefix,
     has_network,
     network_in,
     processor_of,
+    reference_to,
     short_name_of,
     split_name,
 )
@@ -171,7 +175,8 @@ def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dic
 def _send_row(source: str, target: str, grain: VertexKind) -> str:
     if grain is VertexKind.SOCKET:
         return "sends itself"
-    return f"{_within(source)} sends {'itself' if source == target else _within(target)}"
+    receiver = "itself" if source == target else _within(reference_to(target))
+    return f"{_within(reference_to(source))} sends {receiver}"
 
 
 def _send_edges(topology: Topology, grain: VertexKind) -> list[Edge]:
@@ -207,9 +212,10 @@ def _call_edges(
 
 
 def _edge(plug: Plug, grain: VertexKind) -> Edge:
-    source, target = plug.spec.source, plug.spec.target
+    source: str = plug.spec.source
+    target: str = plug.spec.target
     if grain is VertexKind.PROCESSOR:
-        source, target = _card(source), _card(target)
+        source, target = _card(plug.spec.source), _card(plug.spec.target)
     shown = _way(plug) if grain is VertexKind.SOCKET else _loop(plug).replace(" ", "")
     if plug.spec.name:
         shown = plug.spec.name
@@ -230,10 +236,12 @@ def _card(socket: str) -> str:
     >>> _card("price.total"), _card("billing/price.total")
     ('price', 'billing/')
     """
-    return address_prefix(network_in(socket)) if has_network(socket) else processor_of(socket)
+    if has_network(socket):
+        return address_prefix(network_in(Address(socket)))
+    return processor_of(SocketName(socket))
 
 
-def _within(socket: str) -> str:
+def _within(socket: SocketReference) -> str:
     """Return the name of a socket within its card."""
     return split_name(socket)[1] if has_network(socket) else short_name_of(socket)
 

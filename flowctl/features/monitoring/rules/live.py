@@ -9,6 +9,7 @@ from itertools import zip_longest
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.evidence import Sides
 from flowctl.model.summaries import Trend
@@ -160,4 +161,4 @@ class Overlay(Struct, frozen=True, kw_only=True):
 
     def of(self, card: str) -> ProcessorLive | None:
         """Return the measurements for the card of a processor or socket."""
-        return self.sockets.get(card) or self.processors.get(card.partition(".")[0])
+        return self.sockets.get(card) or self.processors.get(processor_of(SocketName(card)))

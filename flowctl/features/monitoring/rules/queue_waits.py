@@ -46,7 +46,7 @@ def find_stall(
         if not is_held and (cause := _cause([wait], consumer_of, now)):
             senders = f"outputs of {first_of(wait.sockets)}" if wait.sockets else "outputs"
             text = (
-                f"{processor.network}/{processor.name} is stalled: {senders} have waited"
+                f"{processor.address} is stalled: {senders} have waited"
                 f" {age(wait.since, now)} {findings.FOR_ROOM} {wait.queue}: {cause}"
             )
             return Stall((now - wait.since).total_seconds(), text)
@@ -75,7 +75,7 @@ def _cause(chain: Sequence[QueueWait], consumer_of: ConsumerOf, now: datetime) -
 
 def _obstacle(consumer: QueueConsumer, seconds: float) -> str:
     processor = consumer.processor
-    name = f"{processor.network}/{processor.name}"
+    name = processor.address
     request = socket_state.main_obstacle(processor, consumer.socket, among=socket_state.REQUESTS)
     if request:
         return request.finding.sentence

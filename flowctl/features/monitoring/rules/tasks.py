@@ -7,6 +7,7 @@ from collections import Counter
 from msgspec import structs
 
 from flowctl.features.monitoring.rules.build import Graph, Vertex
+from flowctl.model.addresses import SocketName
 from flowctl.model.networks.flow import SocketSpec, Topology
 from flowctl.text.formatting import duration
 
@@ -25,7 +26,7 @@ def as_tasks(graph: Graph, topology: Topology) -> Graph:
     uses = Counter(spec.name for spec in specs.values())
 
     def as_task(vertex: Vertex) -> Vertex:
-        if (spec := specs.get(vertex.name)) is None:
+        if (spec := specs.get(SocketName(vertex.name))) is None:
             return vertex
         name = spec.name if uses[spec.name] == 1 else vertex.name
         triggers = _triggers(spec)

@@ -21,12 +21,13 @@ from flowctl.features.monitoring.rules.live import (
 )
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.features.monitoring.services.flow_graphs import FlowMeter, Reading, group_by
+from flowctl.model.addresses import SocketName, dead_queue, queue_of
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
-from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.model.networks.naming import with_queue
 from flowctl.planning import rollout_reports, socket_state
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
@@ -175,10 +176,10 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list
             processors[name], status=STALLED, finding=stored.stalls[name]
         )
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
-    sockets = {
+    sockets: dict[str, ProcessorLive] = {
         socket.name: _socket(
             meter, stored, socket, known.sockets[socket.name],
-            {socket.queue: reading.sockets[socket.name]}
+            dict[str, PlugLive]({socket.queue: reading.sockets[socket.name]})
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
         for socket in topology.sockets
@@ -211,7 +212,7 @@ def _plugs(
             )
         # A value that waits in a join has left its queue, although its call has not ended.
         if (
-            stored.incomplete.get(f"{plug.network}.{plug.spec.target}")
+            stored.incomplete.get(queue_of(plug.network, SocketName(plug.spec.target)))
             and plug.queue in stored.history
         ):
             passed = stored.history[plug.queue][-1]
@@ -237,7 +238,7 @@ def _socket(
         history=tuple(map(sum, zip(*histories, strict=True))),
         waiting=sum(queue.depth or 0 for queue in queues.values() if queue.has_backlog),
         dead_letters=meter.depth(dead_queue(socket.queue)) or 0,
-        incomplete=stored.incomplete.get(f"{socket.network}.{socket.name}", 0),
+        incomplete=stored.incomplete.get(queue_of(socket.network, socket.name), 0),
         delayed=delayed.count if delayed else 0,
         retrying=retrying.count if retrying else 0,
         waits=tuple(sorted(by_reason.values(), key=lambda wait: -wait.count)),

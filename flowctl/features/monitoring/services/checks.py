@@ -16,6 +16,7 @@ from flowctl.errors import BrokerUnavailable, Denied
 from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, NO_PROGRESS
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.rules import daemon_findings, stalls
+from flowctl.model.addresses import SocketName, processor_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import IncompleteJoins
@@ -176,7 +177,7 @@ def _joins(seen: Observation) -> Iterator[Finding]:
     """Yield the joins that their runs cannot complete, and those that have waited long without being meant to."""
     now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
     expected = [
-        f"{processor.network}.{processor.name}.{socket.name}"
+        socket_queue(processor.network, processor.name, socket.name)
         for processor in seen.processors
         for socket in processor.spec.sockets
         if socket.join.field or socket.join.timeout
@@ -206,7 +207,7 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
         Finding(
             "webhooks", Severity.WARNING, f"webhook {event.object} refused deliveries: {event.note}",
             details=f" ({age(event.at, now)} ago)", kind="socket", name=event.object,
-            network=event.network, processor=event.object.partition(".")[0],
+            network=event.network, processor=processor_of(SocketName(event.object)),
         )
         for event in reversed(events)
     )  # fmt: skip
@@ -232,7 +233,7 @@ def _schedules(seen: Observation) -> Iterator[Finding]:
             if (event.network, event.object) == (socket.network, socket.name):
                 yield Finding(
                     "schedules", Severity.NOTICE, f"schedule {socket.name} has {event.note}",
-                    f"flowctl schedule backfill {socket.network}/{socket.name} --from TIME",
+                    f"flowctl schedule backfill {socket.address} --from TIME",
                     kind="socket", name=socket.name, network=socket.network, processor=socket.processor,
                 )  # fmt: skip
 
@@ -250,21 +251,21 @@ def recent_failures(control: Control, network: str = "") -> list[tuple[Finding, 
     records = control.store.traffic.calls
     failed: dict[tuple[str, str], list[Call]] = {}
     for call in records.page(recent)[0] if records.count(recent) else ():
-        failed.setdefault((call.network, call.socket.partition(".")[0]), []).append(call)
+        failed.setdefault((call.network, processor_of(call.socket)), []).append(call)
     return [(_failed_calls(control, calls), len(calls)) for _, calls in sorted(failed.items())]
 
 
 def _failed_calls(control: Control, calls: Sequence[Call]) -> Finding:
     """Return the finding about the failed calls of a processor; it names the tasks if there are several."""
     last = calls[0]
-    has_several = len(control.store.flows.sockets(last.network, last.socket.partition(".")[0])) > 1
+    has_several = len(control.store.flows.sockets(last.network, processor_of(last.socket))) > 1
     sockets = [call.socket for call in calls] if has_several else []
     return findings.failed_calls(last, len(calls), "in the last minute", sockets)
 
 
 def _library(seen: Observation) -> Iterator[Finding]:
-    processors = {
-        f"{item.network}/{item.name}": item for item in seen.processors if item.spec.library
+    processors: dict[str, Processor] = {
+        item.address: item for item in seen.processors if item.spec.library
     }
     if processors:
         from flowctl.services.editing import library  # loads the recipe parser
@@ -324,7 +325,7 @@ def _alerts(seen: Observation) -> Iterator[Finding]:
             "alerts", Severity.ERROR if alert.kind == "adaptor" else severity, alert.sentence,
             details=f", since {age(alert.at, seen.control.clock.now())}",
             kind=kind, name=name, network=alert.network,
-            processor=name.partition(".")[0] if kind in ("processor", "socket") else next(readers, ""),
+            processor=processor_of(SocketName(name)) if kind in ("processor", "socket") else next(readers, ""),
         )  # fmt: skip
 
 

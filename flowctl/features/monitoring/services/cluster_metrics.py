@@ -21,7 +21,7 @@ from prometheus_client.registry import Collector
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable
-from flowctl.model.addresses import processor_of, short_name_of, socket_name
+from flowctl.model.addresses import SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, RANGES, Totals
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
@@ -193,7 +193,7 @@ def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Itera
     dead: Counter[tuple[str, ...]] = Counter()
     for row in rows:
         if row.name in depths and row.role in ("socket", "plug", "dead"):
-            task = (row.network, row.reader, short_name_of(row.target or row.owner))
+            task = (row.network, row.reader, short_name_of(SocketName(row.target or row.owner)))
             (dead if row.role == "dead" else waiting)[task] += depths[row.name].ready
     yield _gauge(
         "task_messages", "Messages that wait in the queues of a task", _TASK, waiting.items()

@@ -29,6 +29,13 @@ from flowctl.features.monitoring.rules.build import Graph, VertexKind, around, b
 from flowctl.features.monitoring.rules.folded_graphs import fold_copies, totals
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.rules.tasks import as_tasks
+from flowctl.model.addresses import (
+    SocketName,
+    address_prefix,
+    processor_of,
+    queue_prefix,
+    socket_name,
+)
 from flowctl.model.calls.call_queries import InputRate
 from flowctl.model.calls.canvas import START, Step, nodes
 from flowctl.model.cluster.fleet import LongCall, Worker
@@ -99,9 +106,9 @@ def with_sends(control: Control, topology: Topology) -> Topology:
 
 def _called_sockets(topology: Topology) -> dict[str, list[str]]:
     """Return the sockets that each canvas of a network calls, by its first socket."""
-    mine = f"{topology.network.name}/"
+    mine = address_prefix(topology.network.name)
     return {
-        f"{processor.name}.{START}": [
+        socket_name(processor.name, START): [
             node.socket.removeprefix(mine)
             for _, node in nodes(expression.read(processor.spec.canvas))
             if isinstance(node, Step)
@@ -156,7 +163,7 @@ def read_meter(
 def _depths(
     control: Control, topology: Topology, more: Sequence[str]
 ) -> Mapping[str, Depth] | None:
-    names = [socket.queue for socket in topology.sockets]
+    names: list[str] = [socket.queue for socket in topology.sockets]
     names += [*(plug.queue for plug in topology.plugs), *more]
     try:
         found = backlog.due_depths(control, names)
@@ -181,7 +188,7 @@ def queue_samples(
         for sample in control.store.scheduling.samples(
             "queue", "", metric, since - UNCHANGED, until
         ):
-            if sample.object.startswith(f"{network}."):
+            if sample.object.startswith(queue_prefix(network)):
                 found.setdefault(sample.object, {}).setdefault(metric, []).append(sample)
     return found
 
@@ -224,12 +231,14 @@ class FlowMeter:
             for processor, stage in zip(self.topology.processors, stages, strict=True)
         }
         processors |= totals(self.topology, processors)
-        tasks = {
+        tasks: dict[str, ProcessorLive] = {
             socket.name: self._task(socket, processors[socket.processor], limit)
             for socket in self.topology.sockets
         }
         overlay = Overlay(plugs=plugs, processors=processors, sockets=tasks)
-        sockets = {socket.name: self._socket(socket) for socket in self.topology.sockets}
+        sockets: dict[str, PlugLive] = {
+            socket.name: self._socket(socket) for socket in self.topology.sockets
+        }
         return Reading(overlay, limit, self.depths is not None, sockets)
 
     def _plug(self, plug: Plug) -> PlugLive:
@@ -251,7 +260,7 @@ class FlowMeter:
             out_rate=leaving,
             trend=rates.trend(leaving or 0.0, change),
             limit=limit,
-            in_progress=min(taken, self._concurrency.get(_owner(socket), taken)),
+            in_progress=min(taken, self._concurrency.get(processor_of(SocketName(socket)), taken)),
         )
 
     @cached_property
@@ -263,7 +272,7 @@ class FlowMeter:
 
     def _is_counted(self, socket: str) -> bool:
         """Return whether every call of a socket is recorded."""
-        return self.has_calls and socket.partition(".")[0] in self._tracked
+        return self.has_calls and processor_of(SocketName(socket)) in self._tracked
 
     @cached_property
     def _tracked(self) -> frozenset[str]:
@@ -274,7 +283,7 @@ class FlowMeter:
     @cached_property
     def _ran(self) -> dict[str, list[InputRate]]:
         """The calls of each processor."""
-        return group_by(self.paces, lambda pace: _owner(pace.socket))
+        return group_by(self.paces, lambda pace: processor_of(pace.socket))
 
     @cached_property
     def _ended(self) -> dict[str, list[InputRate]]:
@@ -306,7 +315,7 @@ class FlowMeter:
 
     @cached_property
     def _inbound(self) -> dict[str, list[Plug]]:
-        return group_by(self.topology.plugs, lambda plug: _owner(plug.spec.target))
+        return group_by(self.topology.plugs, lambda plug: processor_of(plug.spec.target))
 
     @cached_property
     def _serving(self) -> dict[str, list[Worker]]:
@@ -379,8 +388,8 @@ class FlowMeter:
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
         return [
             PlugRate(
-                source=_owner(plug.spec.source),
-                target=_owner(plug.spec.target),
+                source=processor_of(plug.spec.source),
+                target=processor_of(plug.spec.target),
                 rate=plugs[plug.name].in_rate or 0.0,
             )
             for plug in self.topology.plugs
@@ -424,13 +433,15 @@ class FlowMeter:
         found: defaultdict[str, float] = defaultdict(float)
         for socket, seconds in times:
             found[socket] += seconds
-            found[_owner(socket)] += seconds
+            found[processor_of(socket)] += seconds
         return found
 
     @cached_property
     def _queued(self) -> Counter[str]:
         """The messages in the queues of each socket."""
-        found = Counter({item.name: self.depth(item.queue) or 0 for item in self.topology.sockets})
+        found: Counter[str] = Counter(
+            {item.name: self.depth(item.queue) or 0 for item in self.topology.sockets}
+        )
         for plug in self.topology.plugs:
             found[plug.spec.target] += self.depth(plug.queue) or 0
         return found
@@ -492,8 +503,3 @@ def group_by(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     for thing in things:
         found.setdefault(key(thing), []).append(thing)
     return found
-
-
-def _owner(socket: str) -> str:
-    """Return the processor of a socket."""
-    return socket.partition(".")[0]

@@ -14,7 +14,14 @@ from math import ceil
 from typing import NamedTuple
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import DEAD, address_of, network_in, split_address, split_queue
+from flowctl.model.addresses import (
+    DEAD,
+    Address,
+    address_of,
+    network_in,
+    split_address,
+    split_queue,
+)
 from flowctl.model.cluster.charts import (
     BY_VERSION,
     CHARTS,
@@ -196,7 +203,7 @@ def _read(
         return [sample for sample in every if sample.value == number]
     found, metrics = [], ["ready", "traffic"]
     if kind == "processor":
-        network, working = network_in(name), _working_processors(control, name)
+        network, working = network_in(Address(name)), _working_processors(control, Address(name))
         own = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
         found = read(kind, [address_of(network, processor) for processor in working], own, since)
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
@@ -215,7 +222,7 @@ def _queues_of(control: Control, kind: str, name: str) -> list[str]:
     return [row.name for row in rows if (row.target or row.owner) == socket]
 
 
-def _working_processors(control: Control, address: str) -> list[str]:
+def _working_processors(control: Control, address: Address) -> list[str]:
     """Return the name of a processor, or those of its copies if it stands for a network."""
     network, name = split_address(address)
     try:

@@ -48,7 +48,7 @@ def bottlenecks(numbers: Measured) -> Iterator[Finding]:
     for topology, reading in numbers:
         if (limit := reading.limit) is not None and not (limit.stuck or limit.rated):
             processor = next(item for item in topology.processors if item.name == limit.processor)
-            text = f"{processor.network}/{processor.name} limits the flow: {limit.reason}"
+            text = f"{processor.address} limits the flow: {limit.reason}"
             yield findings.about(processor, text, limit.advice)
 
 

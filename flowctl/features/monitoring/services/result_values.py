@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
-from flowctl.model.addresses import short_name_of
+from flowctl.model.addresses import SocketName, short_name_of
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.cluster import processors
@@ -36,7 +36,7 @@ def charts(
         network, name, only = socket.network, socket.processor, socket.name
     elif kind == "processor":
         processor = processors.find(control, address)
-        network, name, only = processor.network, processor.name, ""
+        network, name, only = processor.network, processor.name, SocketName("")
     else:
         return {}
     end = control.clock.now()
@@ -47,7 +47,7 @@ def charts(
         if only in ("", called) and called.startswith(f"{name}."):
             for key, number in _numbers(value):
                 series = found.setdefault(key, {}).setdefault(
-                    f"{verb} by {short_name_of(called)}", []
+                    f"{verb} by {short_name_of(SocketName(called))}", []
                 )
                 series.append(TimedValue(at.timestamp(), number))
     return {key: _chart(key, found[key], end, points) for key in sorted(found)[:_CHARTS]}

@@ -55,7 +55,7 @@ class TaskMeter:
     def _tasks(self, control: Control, topology: Topology) -> Iterator[TaskLoad]:
         now, network = control.clock.now(), topology.network.name
         reading = self._cards[network].measure(control, topology)
-        readers = {socket.queue: socket.name for socket in topology.sockets}
+        readers: dict[str, str] = {socket.queue: socket.name for socket in topology.sockets}
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):

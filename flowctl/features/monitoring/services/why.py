@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from flowctl.features.monitoring.rules import stalls
 from flowctl.features.monitoring.services import checks, queue_rates
 from flowctl.features.monitoring.services.checks import Observation
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL
@@ -109,7 +110,7 @@ def _long_calls(
 def _lock(processor: Processor) -> Iterator[Finding]:
     if lock := processor.lock:
         text = f"{lock.object} is {lock.sentence}; others cannot change it"
-        address = f"{lock.network}/{lock.name}" if lock.name else lock.network
+        address = address_of(lock.network, lock.name) if lock.name else lock.network
         yield findings.about(processor, text, f"flowctl unlock {lock.kind} {address}")
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import dropwhile
 
+from flowctl.model.addresses import address_of, split_name
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
@@ -65,7 +66,7 @@ def matching(found: Iterable[Item], text: str) -> list[Item]:
     seen: Counter[str] = Counter()
     keyed = []
     for item in found:
-        about = f"{item.kind} {item.network}/{item.name} {item.view}"
+        about = f"{item.kind} {address_of(item.network, item.name)} {item.view}"
         seen[about] += 1
         if not text or (item.leads and text.lower() in item.line.text.lower()):
             keyed.append(replace(item, key=f"{about} {seen[about]}"))
@@ -123,7 +124,7 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
 def staged(changes: Iterable[tuple[str, str]]) -> Iterator[Item]:
     """Yield the staged changes of processors (`network/name`)."""
     for address, text in changes:
-        network, _, name = address.rpartition("/")
+        network, name = split_name(address)
         shown = line(
             (f" {address} {text} ", Tone.CHIP), ("  Enter applies, Esc discards", Tone.DIM)
         )
