@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import address_of
 from flowctl.presenters.selection import Selection
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
@@ -33,6 +34,6 @@ def check(control: Control, kind: str, which: Selection) -> None:
         if which.processor:
             processors.find(control, which.processor)
         if len(which.calls.ran_by) == 1:
-            processors.find(control, "/".join(which.calls.ran_by[0]))
+            processors.find(control, address_of(*which.calls.ran_by[0]))
         if which.calls.socket:
             sockets.find(control, which.calls.socket)

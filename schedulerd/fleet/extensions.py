@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from flowctl.clock import Clock
 from flowctl.extensions.kinds import POLICY, STRATEGY, Kind
 from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.extensions import ExtensionFault, SchedulerExtensions
 from flowctl.services.control import Control
 from flowctl.system import entry_points
@@ -89,7 +90,7 @@ class Extensions:
         """Yield each extension that does not work, with the cause for its first processor."""
         found: dict[str, list[tuple[str, str]]] = {}
         for key, failure in sorted(self._failures.copy().items()):
-            found.setdefault(failure.name, []).append(("/".join(key), failure.cause))
+            found.setdefault(failure.name, []).append((address_of(*key), failure.cause))
         for name, failures in sorted(found.items()):
             processors, causes = zip(*failures, strict=True)
             yield ExtensionFault(
@@ -116,7 +117,7 @@ class Extensions:
             result = None if request is None else process.call(request)
         except ExtensionFailed as error:
             if key not in self._failures:
-                log.warning('%s: %s "%s" %s', "/".join(key), self._kind.noun, name, error)
+                log.warning('%s: %s "%s" %s', address_of(*key), self._kind.noun, name, error)
             self._failures[key] = _Failure(name, str(error), request, self._clock.monotonic())
             raise
         self._failures.pop(key, None)

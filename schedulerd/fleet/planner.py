@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from flowctl import failpoints
 from flowctl.extensions.kinds import STRATEGY
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet, PlacementStep
@@ -91,7 +92,7 @@ class Planner:
         for move in moving.begun:
             log.info(
                 "%s: moving concurrency %d from %s to %s",
-                "/".join(move.key), move.concurrency, move.source.agent, move.arrival.agent,
+                address_of(*move.key), move.concurrency, move.source.agent, move.arrival.agent,
             )  # fmt: skip
         now = self._control.clock.now()
         events = [

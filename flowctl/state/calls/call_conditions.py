@@ -6,6 +6,7 @@ from typing import Any
 
 from peewee import SQL
 
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.states import CallStatus
@@ -78,7 +79,7 @@ def _ran_by(call_filter: CallFilter) -> list[Any]:
     if names := call_filter.ran_by:
         address = CallRow.network.concat("/").concat(CallRow.processor)
         where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
-        where.append(address.in_([*map("/".join, names)]))
+        where.append(address.in_([address_of(*place) for place in names]))
     return where
 
 

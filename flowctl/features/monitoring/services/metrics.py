@@ -199,7 +199,7 @@ def _read(
         return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
     if kind == "version":
         number, ran_by = resolve_version(control, name)
-        every = read("processor", [*map("/".join, ran_by)], [BY_VERSION], since)
+        every = read("processor", [address_of(*place) for place in ran_by], [BY_VERSION], since)
         return [sample for sample in every if sample.value == number]
     found, metrics = [], ["ready", "traffic"]
     if kind == "processor":
