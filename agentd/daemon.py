@@ -282,7 +282,8 @@ class Daemon:
             systemd.notify(systemd.EXTEND_TIMEOUT)
 
     def _show_watching(self) -> None:
-        lookout, was_alarmed = self._state_sync.lookout, self._is_alarmed
+        lookout = self._state_sync.lookout
+        was_alarmed = self._is_alarmed
         self._is_alarmed = lookout.is_alarmed
         self._worker_processes.show_watching(is_watching=lookout.is_calm)
         # Not if the last check is only old: under overload, the reads of all workers would add to it.
@@ -290,7 +291,8 @@ class Daemon:
             self._worker_processes.notify_workers()
 
     def _publish_status(self) -> None:
-        machine, before = self._machine, self.view.sentence
+        machine = self._machine
+        before = self.view.sentence
         self.view = DaemonStatus(
             self._clock.monotonic(),
             machine.sentence,

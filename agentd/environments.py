@@ -94,7 +94,8 @@ def build(
     Raises:
         BuildFailed: code or packages cannot be fetched; the reason ends with the last lines of output.
     """
-    settings, clock = settings or load(), clock or SystemClock()
+    settings = settings or load()
+    clock = clock or SystemClock()
     spec = assignment.processor.spec
     log = BuildLog(log_path(spec, settings), passwords(spec.source.url))
     log.begin(address_of(assignment.processor.network, spec.name), clock)
@@ -121,7 +122,8 @@ def _fetch(
     assignment: Assignment, network_id: str, control: Control, log: BuildLog, clock: Clock
 ) -> Code:
     """Fetch the code, and record the files of its checkout before any task runs in it."""
-    source, network = assignment.processor.spec.source, assignment.processor.network
+    source = assignment.processor.spec.source
+    network = assignment.processor.network
     cache, allowed = control.settings.paths.cache, control.settings.allowed_sources
 
     def read(digests: Collection[str]) -> Blobs:
@@ -165,7 +167,8 @@ def _lasting_folder(assignment: Assignment, control: Control) -> str:
 def _environment(
     assignment: Assignment, code: Code, settings: Settings, log: BuildLog, clock: Clock
 ) -> BuiltEnvironment:
-    spec, cache = assignment.processor.spec, settings.paths.cache
+    spec = assignment.processor.spec
+    cache = settings.paths.cache
     variables = partial(selected_variables, assignment, str(settings.secret_keys))
     needs = CodePackages(spec.source, code, cache, log, variables, assignment.processor.network)
     if spec.container.image:
@@ -214,7 +217,8 @@ def prune(
     Those in `keep` are marked as used now, so that other agents that share the cache keep them too.
     A checkout into which tasks have written stays.
     """
-    settings, clock = settings or load(), clock or SystemClock()
+    settings = settings or load()
+    clock = clock or SystemClock()
     cache = settings.paths.cache
     now = clock.now().timestamp()
     before = now - KEEP_UNUSED
@@ -251,7 +255,8 @@ def unused_images(
 
     `keep` returns the environments in use.
     """
-    cache, kept = settings.paths.cache, keep()
+    cache = settings.paths.cache
+    kept = keep()
     before = (clock or SystemClock()).now().timestamp() - age
     needed = {
         _read_use(record).image
@@ -282,10 +287,12 @@ def _build(
     log: BuildLog,
     clock: Clock,
 ) -> BuiltEnvironment:
-    cache, allowed = settings.paths.cache, settings.allowed_sources
+    cache = settings.paths.cache
+    allowed = settings.allowed_sources
     base, python_note = needs.interpreter(spec.python)
     packages = needs.packages(check_requirements(spec), base.full_version, allowed)
-    python, venv = base.path, ""
+    python = base.path
+    venv = ""
     made_of = (packages.requirements, _platform(base), *packages.inputs)
     if not (packages.is_empty and _is_clean()):
         venv = _digest(msgspec.json.encode(made_of))
@@ -309,8 +316,11 @@ def _build_container(
     clock: Clock,
 ) -> BuiltEnvironment:
     """Fetch the image, and install the packages for it."""
-    spec, cache, allowed = assignment.processor.spec, settings.paths.cache, settings.allowed_sources
-    login, secret = "", spec.container.credentials
+    spec = assignment.processor.spec
+    cache = settings.paths.cache
+    allowed = settings.allowed_sources
+    login = ""
+    secret = spec.container.credentials
     if secret:
         login = secret_value(assignment, secret, str(settings.secret_keys))
         log.hide([login, login.partition(":")[2]])
@@ -379,7 +389,8 @@ def _add_child_hook(venv: Path) -> None:
 
 def _move(work: Path, folder: Path) -> None:
     """Rewrite the paths in the scripts of an environment for its final folder."""
-    old, new = str(work).encode(), str(folder).encode()
+    old = str(work).encode()
+    new = str(folder).encode()
     for script in (work / "bin").iterdir():
         if script.is_symlink() or not script.is_file() or script.stat().st_size > _SHEBANG_BYTES:
             continue

@@ -62,7 +62,8 @@ class MetricsCollector:
 
 def health_of(view: DaemonStatus, now: float) -> tuple[HTTPStatus, dict[str, object]]:
     """Return the health of this agent: green, yellow (with a reason) or red."""
-    red, yellow = now - view.at > STALE, bool(view.database_error or view.failing)
+    red = now - view.at > STALE
+    yellow = bool(view.database_error or view.failing)
     color = "red" if red else "yellow" if yellow else "green"
     status = HTTPStatus.SERVICE_UNAVAILABLE if red else HTTPStatus.OK
     return status, {

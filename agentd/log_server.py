@@ -50,7 +50,10 @@ class LogServer:
         find_images: FindImages = lambda _age, _is_removal: [],
     ) -> None:
         """Take the folder of the logs and the folder of the workers' status files."""
-        self._opener, self._agent, self._logs, self._workers = opener, agent, logs, workers
+        self._opener = opener
+        self._agent = agent
+        self._logs = logs
+        self._workers = workers
         self._find_images = find_images
         self._requests: dict[str, Request] = {}
         self._lock = threading.Lock()
@@ -123,8 +126,10 @@ class EditedCode:
     def __init__(self, request: Request, agent: str, workers: Path) -> None:
         self._request_id = request.id
         query = decoding.decode(request.body, CodeQuery)
-        self._network, self._with_copies = query.code_of, query.with_copies
-        self._agent, self._workers = agent, workers
+        self._network = query.code_of
+        self._with_copies = query.with_copies
+        self._agent = agent
+        self._workers = workers
         self._is_sent = False
 
     def respond(self, control: Control) -> None:

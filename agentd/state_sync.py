@@ -158,7 +158,8 @@ class StateSync(threading.Thread):
         self.lookout.lose_sight()
         if reason != self._outage:
             self._inbox.put(DatabaseUnavailable(reason))
-        self._outage, self._listed_at = reason, 0.0
+        self._outage = reason
+        self._listed_at = 0.0
 
     def _write_updates(self, control: Control) -> None:
         while update := self._take():
@@ -196,7 +197,8 @@ class StateSync(threading.Thread):
 
     def _beat(self, control: Control, update: ReportAgent) -> None:
         measured = self._measure_host(self._folder)
-        offset, extensions = round(host_offset(control.clock)), self._extensions()
+        offset = round(host_offset(control.clock))
+        extensions = self._extensions()
         copies = measured.written_copies
         if copies and control.has_accounts():  # the accounts of all networks can read a heartbeat
             copies = tuple(msgspec.structs.replace(copy, files=()) for copy in copies)
@@ -245,7 +247,9 @@ class StateSync(threading.Thread):
         backups = control.store.requests.open([RequestKind.RECEIVED_MESSAGES], control.clock.now())
         self._requested = _requested_status(control, self._description.name)
         self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
-        self._revision, self._listed_at, self._outage = revision, now, ""
+        self._revision = revision
+        self._listed_at = now
+        self._outage = ""
         self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
         backup = backups[0].id if backups else ""
         self._inbox.put(AssignmentsRead(assignments, self._requested, cancelled, backup))

@@ -99,7 +99,8 @@ class Lock(ProcessBound):
 
     def in_child(self) -> None:
         """Replace the lock by a free one."""
-        self._lock, self._is_paused = threading.RLock(), False
+        self._lock = threading.RLock()
+        self._is_paused = False
 
 
 def notice() -> None:
@@ -147,7 +148,8 @@ def _in_parent() -> None:
 
 
 def _in_child() -> None:
-    _Here.turn, _Here.paused = threading.Lock(), []
+    _Here.turn = threading.Lock()
+    _Here.paused = []
     for bound in _all_bound():
         bound.in_child()
     _Here.pid = os.getpid()

@@ -10,7 +10,8 @@ class _LazyPattern:
     """Takes over each attribute of the compiled pattern when it is first requested."""
 
     def __init__(self, pattern: str, flags: int) -> None:
-        self.pattern, self._flags = pattern, flags
+        self.pattern = pattern
+        self._flags = flags
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(re.compile(self.pattern, self._flags), name)

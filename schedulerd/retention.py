@@ -33,7 +33,8 @@ class CautiousClock:
 
     def now(self) -> datetime:
         """Return the time, or what it would be without a recent jump forward."""
-        now, at = self._clock.now(), self._clock.monotonic()
+        now = self._clock.now()
+        at = self._clock.monotonic()
         if self._trusted is not None and (passed := at - self._trusted[1]) < DOUBT:
             expected = self._trusted[0] + timedelta(seconds=passed)
             if now - expected > JUMP:
@@ -43,7 +44,8 @@ class CautiousClock:
                     )
                 self._has_warned = True
                 return expected
-        self._trusted, self._has_warned = (now, at), False
+        self._trusted = (now, at)
+        self._has_warned = False
         return now
 
     def monotonic(self) -> float:
@@ -64,11 +66,13 @@ class ValueCollector:
     """Deletes unused large values; less often if that takes long, as with long queues."""
 
     def __init__(self, control: Control) -> None:
-        self._control, self._due = control, 0.0
+        self._control = control
+        self._due = 0.0
 
     def run(self) -> int:
         """Return the number of deleted values."""
-        control, now = self._control, self._control.clock.monotonic
+        control = self._control
+        now = self._control.clock.monotonic
         if (began := now()) < self._due:
             return 0
         ages = [age for age in retention.ages(control) if age.kind == VALUES]

@@ -39,7 +39,8 @@ def judge_all(control: Control, term: int | None) -> int:
         Conflict: this scheduler no longer leads.
         FlowError: a look failed; the other rollouts were looked at.
     """
-    active, failure = control.store.rollouts.active(), None
+    active = control.store.rollouts.active()
+    failure = None
     for rollout in active:
         try:
             _judge(control, rollout, term)
@@ -53,7 +54,8 @@ def judge_all(control: Control, term: int | None) -> int:
 
 
 def _judge(control: Control, rollout: Rollout, term: int | None) -> None:
-    rollouts, evidence = control.store.rollouts, evidence_of(rollout.evidence)
+    rollouts = control.store.rollouts
+    evidence = evidence_of(rollout.evidence)
     if rollout.serving_at is None:  # before `observe`, after which the canary gets calls
         evidence.mark = str(control.store.events.mark())
         rollouts.note(rollout, term=term, evidence=evidence.text())
@@ -77,7 +79,8 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
     is_complete = False
     begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
     for mark, event in batches_after(control, begin, rollout.network):
-        evidence.mark, is_complete = str(mark), event is None
+        evidence.mark = str(mark)
+        is_complete = event is None
         if event and event.object in rollout.previous:
             for attempt in unpack(event.note).attempts:
                 if _counts(attempt, rollout):
@@ -118,9 +121,11 @@ def _owner(call: Call) -> str:
 def _carry_out(
     control: Control, rollout: Rollout, evidence: Evidence, decision: Decision, term: int | None
 ) -> None:
-    rollouts, (action, reason) = control.store.rollouts, decision
+    rollouts = control.store.rollouts
+    (action, reason) = decision
     if action is Action.PROMOTE and rollout.state is RolloutState.UNDECIDED:
-        action, reason = Action.WAIT, f"after its time limit it proved {reason}"
+        action = Action.WAIT
+        reason = f"after its time limit it proved {reason}"
     is_late = action is Action.WAIT and control.clock.now() >= rollout.deadline
     state = RolloutState.UNDECIDED if is_late else rollout.state
     if action is not Action.WAIT:  # the row is kept, and read for alerts

@@ -23,9 +23,11 @@ class UnusedImages:
     """Reports the images once; a thread removes them, so that other requests need not wait."""
 
     def __init__(self, request: Request, find: FindImages, *, agent: str, place: str) -> None:
-        self._request_id, self._find = request.id, find
+        self._request_id = request.id
+        self._find = find
         self._age = decoding.decode(request.body, ImageQuery).images_unused_for
-        self._agent, self._place = agent, place
+        self._agent = agent
+        self._place = place
         self._thread: threading.Thread | None = None
         self._found: list[str] | None = None
 

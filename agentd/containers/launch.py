@@ -58,13 +58,15 @@ class ContainedExecutor:
         """
         self.pid = 0
         """The executor's process; 0 until it has started, or if it runs on another machine."""
-        self._container, self._on_start = container, on_start
+        self._container = container
+        self._on_start = on_start
         self._order = {
             "python": python,
             "arguments": ["-s", "-c", START, f"{MOUNT}/runtime/{PROGRAM.name}"],
             "environment": {**env, TOKEN_VARIABLE: family + secrets.token_hex(16)},
         }
-        self._lock, self._is_ended = threading.Lock(), False
+        self._lock = threading.Lock()
+        self._is_ended = False
         self._control: socket.socket | None = None
         """The connection to the first process, once the executor has started."""
         self._first_process = -1

@@ -47,7 +47,8 @@ class WaitingContainer:
         Raises:
             OSError: the folder cannot be created, or there are no descriptors.
         """
-        self._command, self._folder = command, folder
+        self._command = command
+        self._folder = folder
         self._listener = _listen(folder)
         self._connection: Future[socket.socket] = Future()
         self._is_closed = False
@@ -125,7 +126,8 @@ class WaitingContainer:
             StartFailed: it does not connect.
             OSError: the executor was ended meanwhile.
         """
-        listener, ended = self._listener.fileno(), linux.pidfd_open(client.pid)
+        listener = self._listener.fileno()
+        ended = linux.pidfd_open(client.pid)
         try:
             is_connected = listener in ready(None, listener, ended)
         finally:
@@ -150,7 +152,8 @@ class PreparedContainer:
     def take(self, kind: Hashable) -> WaitingContainer | None:
         """Return the container if it is of this kind; one of another kind is ended."""
         with self._lock:
-            container, self._container = self._container, None
+            container = self._container
+            self._container = None
         if container and (self._kind != kind or not container.is_usable()):
             container.close()
             return None

@@ -89,7 +89,9 @@ class Reader:
         if len(self._buffer) < self._needed:
             return []
         frames: list[Frame] = []
-        view, start, self._needed = bytes(self._buffer), 0, _FIXED.size
+        view = bytes(self._buffer)
+        start = 0
+        self._needed = _FIXED.size
         while len(view) - start >= _FIXED.size:
             kind, head, body = _FIXED.unpack_from(view, start)
             if head + body > _LIMIT:

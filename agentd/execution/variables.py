@@ -36,7 +36,8 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
         Misconfigured: `key_file` cannot be used.
     """
     _keys_in(Path(key_file))  # read now: the file may be missing when the first secret is used
-    values, secrets = dict[str, str](), list[str]()
+    values = dict[str, str]()
+    secrets = list[str]()
     for file in assignment.processor.spec.env_file:
         values |= (found := _file_values(assignment, file.secret, key_file))
         secrets += secret_parts(found)
@@ -59,7 +60,8 @@ def selected_variables(
     Raises:
         Refused, Misconfigured: as `executor_variables`.
     """
-    spec, values = assignment.processor.spec, dict[str, str]()
+    spec = assignment.processor.spec
+    values = dict[str, str]()
     for file in spec.env_file:
         values |= _file_values(assignment, file.secret, key_file)
     values = {name: value for name, value in values.items() if is_selected(name)}

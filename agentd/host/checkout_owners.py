@@ -35,7 +35,8 @@ def checkout_of(
     room = paths.cache / "checkouts"
     if paths.private_mark.exists():
         usual = _variant(usual, paths.private_mark.read_text())
-    first, separate = room / usual, room / _variant(usual, network_id)
+    first = room / usual
+    separate = room / _variant(usual, network_id)
     if not network_id:
         return first
     if separate.exists():

@@ -59,14 +59,16 @@ class HostExtensions:
         from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
 
         keep_capabilities()
-        process, streak = ExtensionProcess(KINDS[state.kind], state.name), 0
+        process = ExtensionProcess(KINDS[state.kind], state.name)
+        streak = 0
         while not self._stopping.is_set():
             try:
                 if not process.is_ready(wait=1.0):
                     continue
                 result = process.call()
             except ExtensionFailed as error:
-                state, streak = replace(state, fault=str(error), is_pending=False), 0
+                state = replace(state, fault=str(error), is_pending=False)
+                streak = 0
             else:
                 state, streak = with_result(replace(state, fault=""), result, streak)
             self._set(state)

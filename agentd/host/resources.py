@@ -77,7 +77,9 @@ class UsageMeter:
         The first process is the worker. The CPU time of the others includes that of their descendants,
         and counts once they are not `starting`: imports are no reason to add executors.
         """
-        now, seconds, memory = self._clock.monotonic(), dict[int, float](), 0
+        now = self._clock.monotonic()
+        seconds = dict[int, float]()
+        memory = 0
         for pid in pids:
             with contextlib.suppress(psutil.Error):
                 process = psutil.Process(pid)
@@ -97,7 +99,8 @@ class UsageMeter:
 
 def _cpu_seconds(pid: int) -> float:
     """Return the CPU time of a process and its descendants, also of those that have ended."""
-    seconds, pending = 0.0, [pid]
+    seconds = 0.0
+    pending = [pid]
     while pending:
         pid = pending.pop()
         with contextlib.suppress(psutil.Error):

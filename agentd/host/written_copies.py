@@ -83,7 +83,8 @@ def record_use(
     with _writing:
         manifest = _read(cache, name)
         if manifest is None and digests:
-            known, found = digests(), _originals(cache / "checkouts" / name)
+            known = digests()
+            found = _originals(cache / "checkouts" / name)
             manifest = _Manifest(
                 {path: file for path, file in found.items() if known.get(path) == file.digest}
             )
@@ -96,7 +97,8 @@ def record_use(
 def record_build_output(cache: Path, name: str, since: float) -> None:
     """Count as original what an installer has left in a checkout since this time."""
     with _writing:
-        manifest, folder = _read(cache, name), cache / "checkouts" / name
+        manifest = _read(cache, name)
+        folder = cache / "checkouts" / name
         if manifest is None or not manifest.is_known:
             return
         built = {
@@ -111,7 +113,8 @@ def record_build_output(cache: Path, name: str, since: float) -> None:
 
 def may_hold_data(cache: Path, name: str) -> bool:
     """Return whether a checkout has to be kept; without a manifest, only code counts as original."""
-    manifest, folder = _read(cache, name), cache / "checkouts" / name
+    manifest = _read(cache, name)
+    folder = cache / "checkouts" / name
     if manifest is not None and manifest.is_known:
         return any(_written(folder, manifest))
     if is_kept := any(not path.endswith(".py") for path, _ in _files(folder)):

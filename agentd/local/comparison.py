@@ -119,7 +119,9 @@ class _SocketRun:
         write: Write,
     ) -> None:
         self._clock = SystemClock()
-        self._sample, self._start, self._write = sample, start, write
+        self._sample = sample
+        self._start = start
+        self._write = write
         self._new = start(True, False)
         self._old = start(False, False) if sample.runs_applied else None
         self._differing: deque[_Differing] = deque()
@@ -132,7 +134,8 @@ class _SocketRun:
 
     def run(self, seconds: float) -> str:
         """Run calls for about so many seconds; return why the others did not run."""
-        end, stopped = self._clock.monotonic() + seconds, ""
+        end = self._clock.monotonic() + seconds
+        stopped = ""
         try:
             for number, calls in enumerate(self._groups()):
                 if stopped := self._limit(end, seconds):
@@ -187,7 +190,8 @@ class _SocketRun:
         )
         if call.has_failed and not passed:
             if old and old.failure and new.failure and old.failure.type != new.failure.type:
-                reason, detail = shortened(new.failure.type), self._describe(new.failure)
+                reason = shortened(new.failure.type)
+                detail = self._describe(new.failure)
                 finding = replace(finding, reason=reason, detail=detail)
             self._write(
                 replace(finding, effect=Effect.STILL_FAILING if new.failure else Effect.FIXED)
@@ -197,7 +201,8 @@ class _SocketRun:
             self._write(_untried(finding, "the applied code fails here, too", detail))
         elif new.failure:
             self._timeouts += new.failure.type == "timeout"
-            reason, detail = shortened(new.failure.type), self._describe(new.failure)
+            reason = shortened(new.failure.type)
+            detail = self._describe(new.failure)
             self._write(replace(finding, effect=Effect.FAILING, reason=reason, detail=detail))
         else:
             finding = replace(finding, seconds=((passed or call).duration, new.duration))

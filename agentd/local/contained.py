@@ -39,7 +39,8 @@ class ContainedCode:
             Refused: that is not possible.
         """
         self._assignment = assignment
-        self._clock, self._load_limit = clock, load_limit
+        self._clock = clock
+        self._load_limit = load_limit
         self._selector = selectors.DefaultSelector()
         self._outcomes: list[CallEnd] = []
         self._reason = ""

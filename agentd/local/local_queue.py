@@ -209,7 +209,8 @@ class LocalQueue:
 
     def _take_held(self) -> bool:
         """Admit the next held call of each socket, or the next batch; return False if none is due."""
-        partitions, sockets = self._control.store.traffic.partitions, self._partitioned
+        partitions = self._control.store.traffic.partitions
+        sockets = self._partitioned
         if not sockets:
             return False
         outlook = partitions.outlook(sockets)

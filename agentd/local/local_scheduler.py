@@ -45,7 +45,8 @@ class LocalScheduler:
 
     def run(self) -> None:
         """Do all that is due, except for schedules."""
-        control, model = self._control, self.declare_queues()
+        control = self._control
+        model = self.declare_queues()
         for dead, letters in self._broker.expire().items():
             unrun_calls.end_expired(control, QueueName(dead), [letters])
         self._cancelled.run(model.revision)

@@ -71,7 +71,8 @@ class RecordingWire(Wire):
 
     def __init__(self, item: ActiveCall, serve: Callable[[CallRequest], None]) -> None:
         self.frames: list[Frame] = []
-        self._item, self._serve = item, serve
+        self._item = item
+        self._serve = serve
 
     def request(self, _call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
         """Answer a request at once."""
@@ -171,7 +172,8 @@ class ProcessorRunner:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
         sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
-        ear, limit = RecordingWire(item, self._serve), self._time_left(item)
+        ear = RecordingWire(item, self._serve)
+        limit = self._time_left(item)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
@@ -252,7 +254,8 @@ def load_runners(
         BuildFailed: code or packages of a processor cannot be fetched.
         Refused: the code of a processor cannot be loaded.
     """
-    switcher, store = shared or ModuleSwitcher(), control.store
+    switcher = shared or ModuleSwitcher()
+    store = control.store
     processors = store.flows.processors(order.network)
     deployments = [_deployment(control, processor) for processor in processors]
     assignments = store.fleet.assignments_of(deployments)

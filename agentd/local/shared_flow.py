@@ -42,7 +42,8 @@ class SharedFlow:
     def load(self, network: str) -> list[str]:
         """Load the code of a network, and run its `on_start` hooks; return which settings are ignored."""
         with self._switching():
-            order, found = LocalRunOrder(network=network, begin=()), []
+            order = LocalRunOrder(network=network, begin=())
+            found = []
             for runner in load_runners(self.control, order, self._switcher):
                 self._runners.append(runner)  # it must be stopped even if the next one fails
                 found.append(runner)

@@ -90,7 +90,8 @@ class _ByThread:
     """A dispatcher while code runs: other threads of the test wait for its end, and send as the test."""
 
     def __init__(self, of_code: sending.Dispatcher) -> None:
-        self._of_code, self._of_test = of_code, sending.dispatcher()
+        self._of_code = of_code
+        self._of_test = sending.dispatcher()
         self.ended = threading.Event()
 
     def __getattr__(self, name: str) -> Any:
@@ -107,7 +108,8 @@ def _is_code() -> bool:
 def installed_for_code(dispatcher: sending.Dispatcher) -> Iterator[None]:
     """Install a dispatcher for this thread and those that it starts, whose parent Python does not record."""
     by_thread: Any = _ByThread(dispatcher)
-    start, token = threading.Thread.start, _IS_CODE.set(True)
+    start = threading.Thread.start
+    token = _IS_CODE.set(True)
 
     def start_and_record(self: threading.Thread) -> None:
         if _is_code():

@@ -66,7 +66,8 @@ class SingleCalls(LocalQueue):
         Raises:
             Refused: the code cannot be loaded again after a crash.
         """
-        self._limit_of_calls, self._failed = limit, None
+        self._limit_of_calls = limit
+        self._failed = None
         self._batch_end = SystemClock.monotonic() + _BATCH_LIMITS * limit
         queue = self.sockets[socket].queue
         self._broker.publish_in_turn(Outgoing(queue=queue, message=item) for item in messages)

@@ -11,11 +11,14 @@ from agentd.machine.inputs import CanaryBuild
 
 def follow_canary(state: DeploymentState) -> Iterator[Command]:
     """Yield what the canary of a deployment needs now."""
-    assignment, worker = state.assignment, state.worker
+    assignment = state.assignment
+    worker = state.worker
     if assignment is None or assignment.canary is None or state.must_stop:
-        state.rollout, state.canary = "", None
+        state.rollout = ""
+        state.canary = None
     elif state.rollout != assignment.canary.rollout:
-        state.rollout, state.canary = assignment.canary.rollout, None
+        state.rollout = assignment.canary.rollout
+        state.canary = None
         yield BuildCanary(state.key, state.rollout, assignment.of_canary())
     elif state.canary and worker and worker.pid and worker.offered_canary != state.rollout:
         worker.offered_canary = state.rollout

@@ -174,7 +174,8 @@ class DeploymentState:
 
 def worker_name(agent: str, assignment: Assignment) -> str:
     """Return the name of the worker of a deployment, unique on this host."""
-    deployment, processor = assignment.deployment.name, assignment.processor.name
+    deployment = assignment.deployment.name
+    processor = assignment.processor.name
     number = deployment.removeprefix(f"{processor}.deploy")
     ending = number if number.isdecimal() else deployment
     return f"{agent}.{assignment.deployment.network}.{processor}.worker.{ending}"
@@ -202,7 +203,8 @@ def decide(
         is_late = now >= state.worker.kill_at
         return [_kill(state, state.worker, "did not end in time")] if is_late else []
     if is_forced or _is_forced_by_user(state, state.worker, ending):
-        state.worker.is_draining, state.worker.kill_at = True, now + limits.cut_short
+        state.worker.is_draining = True
+        state.worker.kill_at = now + limits.cut_short
         return [CutWorkerShort(state.key)]
     return list(_supervise(state, state.worker, now, limits, ending=ending))
 
@@ -250,7 +252,8 @@ def _start(
     environment: BuiltEnvironment,
     now: float,
 ) -> Command:
-    name, version = worker_name(agent, assignment), state.version
+    name = worker_name(agent, assignment)
+    version = state.version
     assert version is not None
     state.worker = WorkerProcess(
         name, version, since=now, commit=environment.commit, environment=environment
@@ -303,7 +306,9 @@ def _is_built(state: DeploymentState) -> bool:
 
 def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
     """Return whether a worker can change to the new version of a project: its packages are the same."""
-    old, new, assignment = worker.environment, state.environment, state.assignment
+    old = worker.environment
+    new = state.environment
+    assignment = state.assignment
     if not (old and new and assignment and worker.report):
         return False
     return (
@@ -317,11 +322,14 @@ def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
 
 def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[Command]:
     """Offer each version, also one with the same files: the worker may have skipped the one before."""
-    version, environment = state.version, state.environment
+    version = state.version
+    environment = state.environment
     assert version is not None
     assert environment is not None
     if worker.report and worker.report.project_generation == version.generation:
-        worker.version, worker.environment, worker.commit = version, environment, environment.commit
+        worker.version = version
+        worker.environment = environment
+        worker.commit = environment.commit
         state.reached_executors = 0
     elif worker.offered != version:
         worker.offered = version
@@ -330,7 +338,9 @@ def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[C
 
 def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     """Return whether the new version only needs new executors, which the worker starts itself."""
-    report, version, environment = worker.report, state.version, state.environment
+    report = worker.report
+    version = state.version
+    environment = state.environment
     if report is None or report.executor_generation < 0 or version is None:
         return False  # too early to know
     if worker.environment is None or environment is None:
@@ -339,7 +349,8 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     if is_restart or not worker.environment.is_same_for_worker(environment):
         return False
     if report.executor_generation == version.generation:
-        worker.version, state.reached_executors = version, 0
+        worker.version = version
+        state.reached_executors = 0
         return True
     return report.generation < version.generation
 
@@ -351,7 +362,8 @@ def _kill(state: DeploymentState, worker: WorkerProcess, why: str) -> Command:
 
 def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
     """Record the desired state; a new version is tried at once, whatever failed before."""
-    before, old = state.version, state.assignment
+    before = state.version
+    old = state.assignment
     if old and old.processor.id != assignment.processor.id:
         # A network was deleted and created again before this agent read that it was gone.
         state.environment = state.environment_version = None
@@ -359,7 +371,9 @@ def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
             state.worker.is_foreign = True
     if state.worker and state.worker.pid and state.worker.pid == assignment.superseded:
         _supersede(state, state.worker)
-    state.assignment, state.removed, state.finished = assignment, False, False
+    state.assignment = assignment
+    state.removed = False
+    state.finished = False
     recorded = assignment.deployment
     state.reported = (recorded.status, recorded.reason, recorded.failed_version)
     if before not in (None, state.version):
@@ -376,8 +390,11 @@ def _supersede(state: DeploymentState, worker: WorkerProcess) -> None:
 def reset_failures(state: DeploymentState) -> None:
     """Forget all failures."""
     state.exits.clear()
-    state.failures, state.retry_at = 0, 0.0
-    state.crash_loop, state.error, state.note = False, "", ""
+    state.failures = 0
+    state.retry_at = 0.0
+    state.crash_loop = False
+    state.error = ""
+    state.note = ""
 
 
 def update_worker(
@@ -391,11 +408,13 @@ def update_worker(
     worker = state.worker
     if worker is None or worker.pid == 0:
         return False
-    before, worker.silence = worker.report, worker.silence + passed
+    before = worker.report
+    worker.silence = worker.silence + passed
     # The last report of an idle worker changes nothing: its deployment stays available.
     if report is None or report.is_idle or report.pid != worker.pid or report == before:
         return False
-    worker.report, worker.silence = report, 0.0
+    worker.report = report
+    worker.silence = 0.0
     if state.assignment and report.executors == state.assignment.executors:
         state.reached_executors = report.executors
     if now - worker.since >= stable_after and not state.outdated:
@@ -412,7 +431,9 @@ def record_exit(
     jitter: Callable[[], float],
 ) -> None:
     """Record that the worker process has ended, and when to start it again."""
-    worker, state.worker, state.reached_executors = state.worker, None, 0
+    worker = state.worker
+    state.worker = None
+    state.reached_executors = 0
     if worker is None or worker.is_draining or state.must_stop:
         return
     if worker.killed == KILLED_BY_USER:

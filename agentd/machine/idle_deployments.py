@@ -39,7 +39,9 @@ def fingerprint(assignment: Assignment) -> str:
 
 def end_idle(state: DeploymentState) -> None:
     """Record that the worker ended because it had no calls."""
-    worker, state.worker, state.reached_executors = state.worker, None, 0
+    worker = state.worker
+    state.worker = None
+    state.reached_executors = 0
     reset_failures(state)
     if state.assignment and worker and worker.version == state.version:
         state.idle = fingerprint(state.assignment)

@@ -169,7 +169,9 @@ class Machine:
 
     @_handle.register
     def _assignments_read(self, event: AssignmentsRead, now: float) -> None:
-        self.has_assignments, self.database_error, self.requested = True, "", event.requested
+        self.has_assignments = True
+        self.database_error = ""
+        self.requested = event.requested
         self.ending = self.ending or event.requested in HALTED
         for state in self.deployments.values():
             state.removed = True
@@ -185,7 +187,8 @@ class Machine:
     def _on_built(self, event: Built, now: float) -> None:
         if state := self.deployments.get(event.key):
             state.building = None
-            state.environment, state.environment_version = event.environment, event.version
+            state.environment = event.environment
+            state.environment_version = event.version
             state.error = state.error if state.crash_loop else ""
 
     @_handle.register
@@ -206,19 +209,22 @@ class Machine:
     def _inputs_changed(self, event: BuildInputsChanged, now: float) -> None:
         state = self.deployments.get(event.key)
         if state and state.version == event.version:
-            state.failures, state.retry_at = 0, 0.0
+            state.failures = 0
+            state.retry_at = 0.0
 
     @_handle.register
     def _on_started(self, event: Started, now: float) -> None:
         state = self.deployments[event.key]
         assert state.worker is not None
-        state.worker.pid, state.worker.since = event.pid, now
+        state.worker.pid = event.pid
+        state.worker.since = now
         self._changed.add(event.key)
 
     @_handle.register
     def _start_failed(self, event: StartFailed, now: float) -> None:
         state = self.deployments[event.key]
-        state.worker, state.error = None, event.reason
+        state.worker = None
+        state.error = event.reason
         # Its interpreter may be gone: the next attempt builds again.
         state.environment = state.environment_version = None
         delay_retry(state, now, self._timeouts, self._jitter)
@@ -227,9 +233,11 @@ class Machine:
     def _on_adopted(self, event: Adopted, now: float) -> None:
         state = self._deployment(event.key)
         state.worker = WorkerProcess(event.name, event.version, since=now, pid=event.pid)
-        state.recorded_worker, state.restarts = event.name, event.restarts
+        state.recorded_worker = event.name
+        state.restarts = event.restarts
         if event.environment is not None:
-            state.environment, state.environment_version = event.environment, event.version
+            state.environment = event.environment
+            state.environment_version = event.version
             state.worker.commit = event.environment.commit
             state.worker.environment = event.environment
 

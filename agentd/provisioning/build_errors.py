@@ -93,7 +93,8 @@ def _last_cause(lines: Sequence[str]) -> str:
     is_open = False
     for line in lines:
         if found := _CAUSE.match(line):
-            cause, is_open = [found[1]], "─▶" in line
+            cause = [found[1]]
+            is_open = "─▶" in line
         elif is_open and not _END.match(line):
             cause.append(line)
         else:

@@ -78,7 +78,8 @@ def submodule_url(url: str, parent: str) -> str:
         raise BuildFailed(
             f'a remote repository refers to "{_redact_text(url)}", a folder of this host'
         )
-    ours, theirs = urlsplit(parent), urlsplit(found)
+    ours = urlsplit(parent)
+    theirs = urlsplit(found)
     is_same = (ours.scheme, ours.hostname, ours.port) == (
         theirs.scheme,
         theirs.hostname,

@@ -71,7 +71,10 @@ class CodePackages:
         read_variables: ReadVariables = no_variables,
         network: str = "",
     ) -> None:
-        self._source, self._code, self._cache, self._log = source, code, cache, log
+        self._source = source
+        self._code = code
+        self._cache = cache
+        self._log = log
         self._read_variables = read_variables
         self._network = network
         self._checkout = cache / "checkouts" / code.checkout

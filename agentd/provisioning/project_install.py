@@ -132,13 +132,15 @@ class ProjectInstallation:
 
     def _uses_uv(self) -> bool:
         """Return whether uv, and not pip, installs the lists of packages of this project."""
-        found, tools = self._found, self._tools
+        found = self._found
+        tools = self._tools
         is_faster = found.tool is Tool.ANY and tools.prefers_uv
         is_of_host = tools.requires_uv and not found.index
         return is_faster or is_of_host or found.tool not in (Tool.PIP, Tool.ANY)
 
     def _with_uv(self) -> None:
-        tools, top = self._tools, self._path(self._found.top)
+        tools = self._tools
+        top = self._path(self._found.top)
         variables = self._prepare_uv()
         common = ["--python", tools.python, "--no-python-downloads", "--no-progress"]
         if not self._found.is_locked:
@@ -155,7 +157,8 @@ class ProjectInstallation:
 
     def _prepare_uv(self) -> dict[str, str]:
         """Change the settings of uv in the copy, and return its variables."""
-        found, host = self._found, self._tools.settings
+        found = self._found
+        host = self._tools.settings
         file = pyproject.file_in(found.top)
         config = posixpath.normpath(f"{found.top}/uv.toml")
 
@@ -274,7 +277,8 @@ class ProjectInstallation:
 
     def _with_requirements(self) -> None:
         """Install the lines with hashes, and then the others: pip refuses to mix them."""
-        found, tools = self._found, self._tools
+        found = self._found
+        tools = self._tools
         lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
         is_uv = self._uses_uv()
         install = self._uv_install if is_uv else tools.pip_install
@@ -299,7 +303,8 @@ class ProjectInstallation:
 
     def _install_by_settings(self, arguments: Sequence[str]) -> None:
         """Let `uv pip` read the settings of the project; as for its lock files, the host only replaces PyPI."""
-        found, host = self._found, self._tools.settings
+        found = self._found
+        host = self._tools.settings
         folder = found.uv_folder
         variables = host.connection()
         places = project_indexes.uv_places(found, folder)

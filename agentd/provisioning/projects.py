@@ -31,7 +31,8 @@ def check_out(
     """
     # To flush the disk takes seconds on a busy host. Instead, no checkout is used after a reboot.
     name = snapshots.digest_of(f"{source.snapshot} {boot_id()}".encode())[:40] + SUFFIX
-    folder, previous = place(name), _latest.get(source.project)
+    folder = place(name)
+    previous = _latest.get(source.project)
 
     def write(work: Path) -> None:
         log.write(f"fetching snapshot {source.snapshot[:12]} of {source.project}")

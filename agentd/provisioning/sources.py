@@ -95,7 +95,8 @@ def _from_git(
     allowed: Sequence[str],
     place: Callable[[str], Path],
 ) -> Code:
-    url, ref = check_url(source.url), check_ref(source.commit or source.ref)
+    url = check_url(source.url)
+    ref = check_ref(source.commit or source.ref)
     opened = mirrors.open_mirror(url, cache=cache, log=log, clock=clock, allowed=allowed)
     with opened as mirror:
         commit, note = mirror.resolve(ref)

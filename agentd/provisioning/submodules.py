@@ -49,7 +49,10 @@ class _SubmoduleFailed(BuildFailed):
 
 class _SubmoduleWriter:
     def __init__(self, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]) -> None:
-        self._cache, self._log, self._clock, self._allowed = cache, log, clock, allowed
+        self._cache = cache
+        self._log = log
+        self._clock = clock
+        self._allowed = allowed
         self._count = 0
 
     def write(self, url: str, commit: str, folder: Path, prefix: str = "") -> None:

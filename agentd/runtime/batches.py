@@ -30,7 +30,8 @@ class _Member(Wire):
     """One call of a batch; as a wire, it keeps the frames of its outcome."""
 
     def __init__(self, batch: dict[str, Any], index: int, head: dict[str, Any]) -> None:
-        self._batch, self._index = batch, index
+        self._batch = batch
+        self._index = index
         self.head = head
         self.frames = bytearray()
         self.args: list[Any] = []
@@ -70,7 +71,8 @@ class BatchTask(TypedTask):
         self._is_typed = is_typed
         super().__init__(function, wait, is_webhook=is_webhook)
         if not is_typed:
-            self.arguments, self.result_schema = Task(self.function).arguments, ""
+            self.arguments = Task(self.function).arguments
+            self.result_schema = ""
 
     def _make_signature(self) -> Signature:
         skipped, offered = (int(self.declared.takes_context), ()) if self.declared else (0, OFFERED)
@@ -78,7 +80,9 @@ class BatchTask(TypedTask):
 
     def start(self, batch: dict[str, Any], body: bytes, limit: int) -> Outcome | Awaitable[Outcome]:
         """Run the function with the valid inputs of a batch; the others fail alone."""
-        members, valid, start = [], [], 0
+        members = []
+        valid = []
+        start = 0
         for index, (head, size) in enumerate(batch["batch"]):
             members.append(member := _Member(batch, index, head))
             try:

@@ -32,7 +32,8 @@ class Capture:
     """The output of one call; half of the limit is sent at once, the last half at its end."""
 
     def __init__(self, wire: Wire, call_id: str, limit: int) -> None:
-        self._wire, self.call_id = wire, call_id
+        self._wire = wire
+        self.call_id = call_id
         self._head = self._room = limit // 2
         self._lock = threading.RLock()
         self._lines: dict[str, str] = {}
@@ -79,7 +80,8 @@ class Capture:
             self._size = self._dropped = 0
 
     def _emit(self, stream: str, text: str) -> None:
-        head, rest = text[: self._head], text[self._head :]
+        head = text[: self._head]
+        rest = text[self._head :]
         self._head -= len(head)
         if head:
             self._post(stream, head)
@@ -119,7 +121,8 @@ class Stream(io.TextIOBase):
     encoding, errors, mode = "utf-8", "backslashreplace", "w"
 
     def __init__(self, console: Console, name: str) -> None:
-        self._console, self._stream = console, name
+        self._console = console
+        self._stream = name
         self.name, self.buffer = f"<{name}>", Raw(self)
 
     def write(self, text: str) -> int:
@@ -183,7 +186,8 @@ class Console:
     """Assigns printed text to the running call."""
 
     def __init__(self, wire: Wire, limit: int) -> None:
-        self._wire, self._limit = wire, limit
+        self._wire = wire
+        self._limit = limit
         self._idle = self.capture = Capture(wire, "", sys.maxsize)
         """Output while no call runs has no end, so it has no limit; logs are truncated."""
         self._unused: Capture | None = None
@@ -192,7 +196,8 @@ class Console:
 
     def install(self) -> None:
         """Replace sys.stdout and sys.stderr."""
-        sys.stdout, sys.stderr = self._stdout, self._stderr
+        sys.stdout = self._stdout
+        sys.stderr = self._stderr
         # Our handler would swallow a SIGTERM that arrives before the child has removed it.
         mask = signal.pthread_sigmask
         os.register_at_fork(
@@ -211,7 +216,8 @@ class Console:
 
     def begin(self, call_id: str) -> None:
         """Assign printed text to this call from now on."""
-        capture, self._unused = self._unused, None
+        capture = self._unused
+        self._unused = None
         self.capture = capture or self.new_capture(call_id)
         self.capture.call_id = call_id
 
@@ -219,7 +225,8 @@ class Console:
         """Assign printed text to no call from now on."""
         if sys.stdout is not self._stdout or sys.stderr is not self._stderr:
             flush(sys.stdout, sys.stderr)  # the module of the user replaced them when it was loaded
-        capture, self.capture = self.capture, self._idle
+        capture = self.capture
+        self.capture = self._idle
         if capture.is_unused():
             self._unused = capture
         else:

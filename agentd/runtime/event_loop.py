@@ -157,7 +157,9 @@ class EventLoop:
             self._failed.add(failed)
 
     def _search_leftovers(self) -> None:
-        began, failed, self._failed = self.loop.time(), self._failed, set()
+        began = self.loop.time()
+        failed = self._failed
+        self._failed = set()
         tasks = [task for task in self._parents if not task.done() and self.origin(task) in failed]
         kept = background_tasks([self._owner, sys.modules]) - failed if tasks else set()
         for task in tasks:

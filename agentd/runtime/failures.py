@@ -92,7 +92,8 @@ def line_of_call(stack: Sequence[FrameType]) -> str:
 
 def describe_line(frame: FrameType) -> str:
     """Return the file, line number, function and code at which a frame is."""
-    path, number = frame.f_code.co_filename, frame.f_lineno or 0
+    path = frame.f_code.co_filename
+    number = frame.f_lineno or 0
     place = f"{os.path.basename(path)}:{number} in {frame.f_code.co_name}"
     line = linecache.getline(path, number).strip()[:120]
     return f"{place}: {line}" if line else place

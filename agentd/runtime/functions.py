@@ -99,7 +99,8 @@ class Python:
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call, and undo what it did to the state of the process."""
         call["wire"] = wire  # first: a background thread may send at once
-        has_failed, self.sends.running = True, call
+        has_failed = True
+        self.sends.running = call
         origin = origins.Origin(call["id"])
         token = origins.of_context.set(origin)
         try:
@@ -116,7 +117,8 @@ class Python:
             origin.has_ended = True
             origins.of_context.reset(token)
             if self._loop is not None and not self._loop.end_call(has_failed=has_failed):
-                self._loop, self.is_spent = None, True
+                self._loop = None
+                self.is_spent = True
             if self._state is not None:
                 self._state.restore()
 

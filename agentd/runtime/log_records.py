@@ -19,7 +19,8 @@ _FORMATTER = logging.Formatter("%(levelname)s %(name)s: %(message)s")
 
 def show_log_records() -> None:
     """Write records from INFO on to stderr, unless a handler prints them; call it before the code is loaded."""
-    call_handlers, default = logging.Logger.callHandlers, _Default()
+    call_handlers = logging.Logger.callHandlers
+    default = _Default()
 
     def call_and_show(logger: logging.Logger, record: logging.LogRecord) -> None:
         outer = logged.level

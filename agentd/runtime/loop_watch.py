@@ -36,9 +36,13 @@ class LoopWatch:
         calls: dict[str, RunningCall],
         on_block: Callable[[float], None],
     ) -> None:
-        self._wire, self._loop, self._calls, self._on_block = wire, loop, calls, on_block
+        self._wire = wire
+        self._loop = loop
+        self._calls = calls
+        self._on_block = on_block
         self._has_calls = threading.Event()
-        self._has_answered, self._probed_at = True, 0.0
+        self._has_answered = True
+        self._probed_at = 0.0
         self._blocks: list[tuple[float, float, str]] = []
         """End, seconds and place of each block that was not reported."""
         self._lines_due = 0.0
@@ -60,7 +64,8 @@ class LoopWatch:
     def _check(self) -> None:
         began = time.monotonic()
         if self._has_answered:
-            self._has_answered, self._probed_at = False, began
+            self._has_answered = False
+            self._probed_at = began
             self._loop.call_soon_threadsafe(setattr, self, "_has_answered", True)
         time.sleep(INTERVAL)  # noqa: TID251 - a daemon thread
         if not self._has_answered:

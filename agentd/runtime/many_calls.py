@@ -38,7 +38,9 @@ class ManyCalls:
     """The main loop of an executor with `calls_per_executor`; the worker limits the number of calls."""
 
     def __init__(self, wire: Wire, console: Console, source: Python, capacity: int) -> None:
-        self._wire, self._console, self._source = wire, console, source
+        self._wire = wire
+        self._console = console
+        self._source = source
         self._events = source.event_loop()
         self._loop = self._events.loop
         # The default has a few threads only, for which calls of `asyncio.to_thread` would wait.
@@ -178,7 +180,8 @@ class ManyCalls:
         return asyncio.run_coroutine_threadsafe(run(), self._loop).result()
 
     def _end(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
-        duration, call.has_ended = time.perf_counter() - call.started, True
+        duration = time.perf_counter() - call.started
+        call.has_ended = True
         call.capture.finish()
         if isinstance(outcome, Outcome):
             outcome.sends = call.head.get("sends")
@@ -234,7 +237,8 @@ class ManyCalls:
 
     def _is_loop_lost(self) -> bool:
         """Return whether a call has the loop after its grace period, and others need it."""
-        running, now = self._events.origin(asyncio.current_task(self._loop)), time.monotonic()
+        running = self._events.origin(asyncio.current_task(self._loop))
+        now = time.monotonic()
         calls = list(self._calls.values())
         return (
             running is not None

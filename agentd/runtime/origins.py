@@ -59,7 +59,8 @@ def _new_work(*, is_daemon: bool) -> _Work:
 
 def follow_threads() -> None:
     """Note the origin of all threads and jobs from now on; Python records neither."""
-    start, submit = threading.Thread.start, ThreadPoolExecutor.submit
+    start = threading.Thread.start
+    submit = ThreadPoolExecutor.submit
 
     @wraps(start)
     def start_with_origin(thread: threading.Thread) -> None:

@@ -27,7 +27,8 @@ class Credits:
     """
 
     def __init__(self, wire: Wire, count: int) -> None:
-        self._wire, self._granted = wire, count
+        self._wire = wire
+        self._granted = count
         self._spent = self._size = 0
         self._wake: Callable[[], object] = lambda: None
 
@@ -41,7 +42,8 @@ class Credits:
         self._size += size + _OVERHEAD
         if self._size < PORTION:
             return False
-        self._spent, self._size = self._spent + 1, 0
+        self._spent = self._spent + 1
+        self._size = 0
         return True
 
     def grant(self) -> None:
@@ -63,7 +65,9 @@ class Credits:
         """Wait for a credit while the other tasks of the event loop continue."""
         import asyncio
 
-        loop, granted, wire = asyncio.get_running_loop(), asyncio.Event(), self._wire
+        loop = asyncio.get_running_loop()
+        granted = asyncio.Event()
+        wire = self._wire
         self._wake = lambda: loop.call_soon_threadsafe(granted.set)
         if not wire.has_reader:
             loop.add_reader(wire.fileno(), wire.read_credits)
@@ -80,10 +84,14 @@ class Emitter:
     """Sends the outputs of one call."""
 
     def __init__(self, wire: Wire, call: dict[str, Any], offered: dict[str, Any], cap: int) -> None:
-        self._wire, self._id, self._limit = wire, call["id"], cap
-        self._known, self._routes = call.get("plugs") or (), call.get("routes") or ()
+        self._wire = wire
+        self._id = call["id"]
+        self._limit = cap
+        self._known = call.get("plugs") or ()
+        self._routes = call.get("routes") or ()
         self._targets = call.get("targets") or ()
-        self._offered, self._call = offered, call
+        self._offered = offered
+        self._call = call
         self._is_stream = "credits" in call
         self._credits = Credits(wire, call["credits"]) if call.get("credits") else None
         self._taken: frozenset[str] | None = None
@@ -171,7 +179,8 @@ class Emitter:
         if not self._has_routed:
             for name in routes or ():
                 self._check(name)
-            self._taken, self._has_routed = chosen, True
+            self._taken = chosen
+            self._has_routed = True
         elif chosen != self._taken:
             raise Fault(
                 "output",

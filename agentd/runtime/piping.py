@@ -38,8 +38,11 @@ class Program:
         process: Any = subprocess.Popen(
             words, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, env=env
         )
-        self._process, self._limit = process, limit or sys.maxsize
-        self._stdin, self._stdout, self._stderr = process.stdin, process.stdout, process.stderr
+        self._process = process
+        self._limit = limit or sys.maxsize
+        self._stdin = process.stdin
+        self._stdout = process.stdout
+        self._stderr = process.stderr
         self._shows_reading = _shrink(self._stdin.fileno())
         self._events = select.epoll()
         self._events.register(self._stdin, select.EPOLLOUT | select.EPOLLET)
@@ -67,8 +70,11 @@ class Program:
         whether it wrote to stdout before that. `is_unclear`: both were reported at once. The order
         is wrong if the event of an earlier write arrived late, after its text had been read.
         """
-        self.has_read, self.is_early, self.is_unclear = not self._shows_reading, False, False
-        self.unsent, self._has_sent = memoryview(line), False
+        self.has_read = not self._shows_reading
+        self.is_early = False
+        self.is_unclear = False
+        self.unsent = memoryview(line)
+        self._has_sent = False
         self._write()
 
     def listen(self, seconds: float | None = None) -> None:
@@ -92,7 +98,8 @@ class Program:
 
         Only a program that reads its input by itself can be recognised; others return False.
         """
-        seen, deadline = len(self.text), time.monotonic() + 1
+        seen = len(self.text)
+        deadline = time.monotonic() + 1
         while not self.has_ended and time.monotonic() < deadline:
             try:
                 with open(f"/proc/{self._process.pid}/syscall") as file:
@@ -146,7 +153,8 @@ class Program:
     def _write(self) -> None:
         with suppress(BrokenPipeError):  # the end of its stdout shows how it ended
             while self.unsent and (count := self._stdin.write(self.unsent)):
-                self.unsent, self._has_sent = self.unsent[count:], True
+                self.unsent = self.unsent[count:]
+                self._has_sent = True
 
     def _receive(self) -> None:
         while not self.has_ended and len(self.text) <= self._limit:

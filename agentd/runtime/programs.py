@@ -95,7 +95,8 @@ class Command:
 
     def _kill(self) -> None:
         """Kill the program with all processes of its group."""
-        program, self._program = self._program, None
+        program = self._program
+        self._program = None
         if program is not None:
             program.kill()
 

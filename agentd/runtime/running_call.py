@@ -27,7 +27,9 @@ class RunningCall:
     """The futures of its threads of `asyncio.to_thread` for which nothing waits any more."""
 
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
-        self.head, self.body, self.capture = head, body, capture
+        self.head = head
+        self.body = body
+        self.capture = capture
         self.started = time.perf_counter()
 
 

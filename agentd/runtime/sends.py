@@ -145,7 +145,8 @@ class Sends(sending.Dispatcher):
         """False with a worker of 0.6.0, which does not know the frame."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._key_scopes: dict[str, str] = setup.get("key_scopes") or {}
-        self._pid, self._lock = os.getpid(), threading.Lock()
+        self._pid = os.getpid()
+        self._lock = threading.Lock()
 
     def own_call(self) -> dict[str, Any] | None:
         """Return the head of the call that this code belongs to; None in a child process, or after its end."""
@@ -251,7 +252,8 @@ class Sends(sending.Dispatcher):
             raise RuntimeError(
                 f"a task cannot answer the join of {request.task.name}(); return the value over a plug"
             )
-        socket, delay = self._socket(request.task), to_delay(request.delay)
+        socket = self._socket(request.task)
+        delay = to_delay(request.delay)
         lifetime = 0.0 if request.expires is None else to_lifetime(request.expires, delay)
         priority = sending.to_priority(request.priority)
         body = write_json(request.arguments, call)
@@ -328,7 +330,8 @@ class Sends(sending.Dispatcher):
                 f'cannot send to {task.app.name}/{task.socket}: a task of "{place["home"]}" '
                 "sends only within its network; connect the networks with a plug"
             )
-        prefix, declared = place["prefix"], self.tasks[0].processor if self.tasks else ""
+        prefix = place["prefix"]
+        declared = self.tasks[0].processor if self.tasks else ""
         if prefix and declared and place["processor"].endswith(f"-{declared}"):
             prefix = place["processor"][: -len(declared)]  # longer in the copy of a copy
         return f"{prefix}{task.socket}"

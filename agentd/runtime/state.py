@@ -86,7 +86,8 @@ class State:
         decimal: Any = sys.modules.get("decimal")
         self._decimal = decimal.getcontext().copy() if decimal else None
         self._streams = sys.stdin, sys.stdout, sys.stderr
-        self._path, self._arguments = list(sys.path), list(sys.argv)
+        self._path = list(sys.path)
+        self._arguments = list(sys.argv)
 
     def restore(self) -> None:
         """Restore this state."""
@@ -145,7 +146,8 @@ class State:
             time.tzset()
 
     def _restore_precision(self, decimal: Any) -> None:
-        before, now = self._decimal or decimal.DefaultContext, decimal.getcontext()
+        before = self._decimal or decimal.DefaultContext
+        now = decimal.getcontext()
         if (now.prec, now.rounding, now.traps) != (before.prec, before.rounding, before.traps):
             decimal.setcontext(before.copy())
 

@@ -35,7 +35,8 @@ class Task:
     """The `flowctl.Task`, if an app declared it."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
-        self.function, parameters = function, parameters_of(function)
+        self.function = function
+        parameters = parameters_of(function)
         self.is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(
             function
         )
@@ -71,7 +72,8 @@ class Task:
     def _warn_of_default(self, call: dict[str, Any]) -> None:
         """Warn once if the None of an earlier call becomes another value."""
         if self._replacing_none and vars(_context(call)).get("parent"):
-            name, self._replacing_none = self._replacing_none, ""
+            name = self._replacing_none
+            self._replacing_none = ""
             sys.stderr.write(
                 f'warning: None from a plug or a canvas means "no input", so `{name}` has its '
                 "default; to receive None, remove that default; to ignore the input, add a first "

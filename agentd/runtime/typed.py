@@ -34,7 +34,8 @@ class TypedTask(Task):
     ) -> None:
         declared = function if isinstance(function, app.Task) else None
         super().__init__(declared.function if declared else function)
-        self.declared, self._wait = declared, wait
+        self.declared = declared
+        self._wait = wait
         self._is_webhook = is_webhook
         try:
             self._signature = self._make_signature()
@@ -43,7 +44,8 @@ class TypedTask(Task):
                 "annotation", f"{getattr(function, '__name__', function)}(): {error}"
             ) from None
         self.offers = () if declared else self.offers
-        parameters, converters = self._signature.parameters, self._signature.converters
+        parameters = self._signature.parameters
+        converters = self._signature.converters
         self.arguments = [
             {**describe(position, item), "schema": _schema_text(converters[item.name])}
             for position, item in enumerate(parameters)
@@ -156,7 +158,8 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     socket, is_named, text = call["wire"].request(call["id"], "run_input", run_id)
     if socket.partition(".")[2] != task.name:
         raise RuntimeError(f"this run began with {socket}, not with {task.name}()")
-    signature, value = task.signature, read_value(JSON, text.encode(), call, keeps_marks=True)
+    signature = task.signature
+    value = read_value(JSON, text.encode(), call, keeps_marks=True)
     parameters = [describe(*numbered) for numbered in enumerate(signature.parameters)]
     kinds = [(item["name"], item["kind"], item["has_default"]) for item in parameters]
     given = value if is_named else arguments_of(value, kinds)

@@ -33,8 +33,10 @@ class Outcome:
         generator: bool = False,
         routes: list[str] | None = None,
     ) -> None:
-        self.content_type, self.body = content_type, body
-        self.generator, self.routes = generator, routes
+        self.content_type = content_type
+        self.body = body
+        self.generator = generator
+        self.routes = routes
         self.sends: list[Any] | None = None
 
 
@@ -66,7 +68,8 @@ def parse(text: str) -> Any:
     try:
         value, end = _scan(text, 0)
     except (StopIteration, json.JSONDecodeError):
-        value, end = None, -1
+        value = None
+        end = -1
     return value if end == len(text) else _strict.decode(text)
 
 

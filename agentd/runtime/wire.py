@@ -40,8 +40,10 @@ class Wire:
     """Called when a request has read a part of another frame, which no `select` reports any more."""
 
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
-        self._socket, self._permits = connection, permits
-        self._buffer, self._sending = bytearray(), False
+        self._socket = connection
+        self._permits = permits
+        self._buffer = bytearray()
+        self._sending = False
         self.lock = threading.RLock()
         """While a thread holds it, no other sends a frame."""
         self.received = 0
@@ -50,7 +52,8 @@ class Wire:
         self.streams: dict[str, Callable[[], None]] = {}
         """What a CREDIT frame calls, by the ID of a running call."""
         self._requests: dict[int, tuple[threading.Event, dict[str, Any]]] = {}
-        self._numbers, self._reading = itertools.count(1), threading.Lock()
+        self._numbers = itertools.count(1)
+        self._reading = threading.Lock()
 
     def request(self, call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
         """Send a request of a running call to the worker, and return the answer if it `waits`.
@@ -97,7 +100,8 @@ class Wire:
 
     def read_credits(self) -> None:
         """Wait for data and handle its CREDIT frames; the others are left for `receive`."""
-        buffer, start = self._buffer, 0
+        buffer = self._buffer
+        start = 0
         if not self._fill(len(buffer) + 1):
             os._exit(70)
         while len(buffer) - start >= _FIXED:

@@ -167,13 +167,15 @@ class Builders:
             _log.info("removed %d unused environments", len(removed))
 
     def _run(self, command: BuildEnvironment | BuildCanary) -> None:
-        environment, reason = None, "build: unexpected error, see the log of agentd"
+        environment = None
+        reason = "build: unexpected error, see the log of agentd"
         before: tuple[object, ...] = ()
         keep_capabilities()  # a build runs foreign code
         try:
             with self._slots:
                 before = build_inputs(command.assignment.processor.spec)
-                environment, reason = self._build(command.assignment), ""
+                environment = self._build(command.assignment)
+                reason = ""
         except (FlowError, OSError) as error:
             reason = describe_failure(error)
             if isinstance(command, BuildEnvironment):

@@ -38,7 +38,9 @@ class IdleQueues:
         inbox: SimpleQueue[QueueItem],
         name: str,
     ) -> None:
-        self._opener, self._inbox, self._name = opener, inbox, name
+        self._opener = opener
+        self._inbox = inbox
+        self._name = name
         self._work: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._thread: threading.Thread | None = None
         self._watched: dict[Key, frozenset[str]] = {}

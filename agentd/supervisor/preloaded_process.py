@@ -72,7 +72,8 @@ class PreloadedProcess:
     """The process, which `prepare` starts, and the connection to it."""
 
     def __init__(self, program: Sequence[str], environment: Mapping[str, str]) -> None:
-        self._program, self._environment = program, environment
+        self._program = program
+        self._environment = environment
         self._process: subprocess.Popen[bytes] | None = None
         self._connection: socket.socket | None = None
         self._is_ready = False
@@ -220,7 +221,8 @@ class ForkedWorkers:
         python = ""
         if command.key in self._keys:
             self._keys.remove(command.key)
-            spare, self._spare = self._spare, None
+            spare = self._spare
+            self._spare = None
             if spare and not spare.has_ended():
                 return spare
             if spare:

@@ -21,7 +21,8 @@ class WorkerNews:
         are_gpus_reserved = any(map(_reserves_gpus, read.assignments))
         # Workers derive from the last two whether their executors may see GPUs.
         common = (read.last_cancellation, read.backup, are_gpus_reserved, offered_gpus)
-        before, self._assignments = self._assignments, assignments
+        before = self._assignments
+        self._assignments = assignments
         if common != self._common:
             self._common = common
             return None

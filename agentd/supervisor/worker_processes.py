@@ -216,7 +216,8 @@ class WorkerProcesses:
         # A message may wait for a forked worker, and no process outlives a power cut.
         self._registry.write(entry, is_durable=spare is None)
         reach("agent.journaled")
-        path, log = self._write_assignment(command, entry.token), self._log_path(command.name)
+        path = self._write_assignment(command, entry.token)
+        log = self._log_path(command.name)
         if spare:
             spare.begin(path, log)
         program = [*self._program, entry.token, str(path)]
@@ -241,7 +242,8 @@ class WorkerProcesses:
             _log.warning("cannot register the pid of worker %s: %s", entry.name, error)
 
     def _write_assignment(self, command: StartWorker, token: str) -> Path:
-        path, status = self._path(command.name, "json"), self._path(command.name, "status")
+        path = self._path(command.name, "json")
+        status = self._path(command.name, "status")
         status.unlink(missing_ok=True)
         spec = command.assignment.processor.spec
         is_project = bool(spec.source.snapshot)
@@ -275,8 +277,10 @@ class WorkerProcesses:
         """Write other project files into the assignment file of a worker; if that fails, end the worker."""
         if command.key not in self._processes:
             return
-        name, built = self._processes[command.key].name, command.environment
-        path, generation = self._path(name, "json"), command.version.generation
+        name = self._processes[command.key].name
+        built = command.environment
+        path = self._path(name, "json")
+        generation = command.version.generation
         try:
             assignment = msgspec.structs.replace(
                 read_identity(str(path)),

@@ -54,7 +54,8 @@ class AgentSigns:
         may have slept.
         """
         now = self._clock.monotonic()
-        passed, self._updated = now - self._updated, now
+        passed = now - self._updated
+        self._updated = now
         age = self._age(self._watch_sign)
         if self._is_notified and age is not None and abs(age) < AGENT_TIMEOUT:
             self._rests_from = min(self._rests_from, now + ATTENTIVE_FOR)

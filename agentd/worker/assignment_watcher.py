@@ -154,7 +154,8 @@ class AssignmentWatcher:
 
     def _save_tasks(self) -> None:
         if self._tasks is not None and self._last is not None:
-            tasks, processor = self._tasks, self._last.processor.name
+            tasks = self._tasks
+            processor = self._last.processor.name
             self._control.store.flows.save_tasks(self._identity.network, processor, tasks)
             if self._tasks is tasks:  # else executors have reported others meanwhile
                 self._tasks = None
@@ -182,7 +183,8 @@ class AssignmentWatcher:
         is_quiet = revision == self._revision and now - self._listed < _REREAD_INTERVAL
         if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
             return
-        prepared, self._prepared = self._prepared, None
+        prepared = self._prepared
+        self._prepared = None
         is_current = prepared is not None and prepared[0] == revision and not wakeups
         assignment = prepared[1] if prepared and is_current else self._read()
         self._backups.answer(assignment)
@@ -196,7 +198,9 @@ class AssignmentWatcher:
         if assignment and (self._last is None or _reported(assignment) != _reported(self._last)):
             reports = self._control.store.worker_reports
             reports.report_plugs(self._confirmation, *_reported(assignment))
-        self._last, self._revision, self._listed = assignment, revision, now
+        self._last = assignment
+        self._revision = revision
+        self._listed = now
         self._wakeups = wakeups
 
     def _provide(self, assignment: Assignment) -> bool:
@@ -227,7 +231,8 @@ class AssignmentWatcher:
 
     def _confirm(self) -> None:
         """Record a new position, or the same again before its record expires."""
-        now, found = self._control.clock.monotonic(), self._confirmation
+        now = self._control.clock.monotonic()
+        found = self._confirmation
         if self._confirmed is not None:
             position, at = self._confirmed
             if position == found.position and now - at < _RENEW_INTERVAL:
@@ -237,7 +242,8 @@ class AssignmentWatcher:
 
     def _follow_ends(self) -> None:
         """Read the new cancellations, and sometimes all of them, because old ones are deleted."""
-        traffic, now = self._control.store.traffic, self._control.clock.monotonic()
+        traffic = self._control.store.traffic
+        now = self._control.clock.monotonic()
         is_all = now - self._recalled >= RECALL_INTERVAL
         position, ended = traffic.cancels.cancelled_after(
             0 if is_all else self._dropped, self._identity.network
@@ -252,7 +258,8 @@ class AssignmentWatcher:
         now = self._control.clock.monotonic()
         if now - self._renewed < _RENEW_INTERVAL:
             return
-        owners, worker = self._control.store.traffic.owners, self._identity.worker
+        owners = self._control.store.traffic.owners
+        worker = self._identity.worker
         if not self._renewed:
             # Found before the first assignment, they belong to a dead worker of the same name.
             owners.release_all(worker)

@@ -23,7 +23,8 @@ class BackupReporter:
     """Answers each request of a backup once; used in the committer's thread."""
 
     def __init__(self, control: Control, identity: Identity) -> None:
-        self._control, self._identity = control, identity
+        self._control = control
+        self._identity = identity
         self._answered = ""
         self._is_complete = True
         """False while what the broker reported as returned has not reached the backup."""
@@ -34,7 +35,8 @@ class BackupReporter:
         """Answer a new request. Call it before the first message is received, and after each change."""
         if self._control.settings.broker.startswith("embedded:"):
             return
-        store, now = self._control.store, self._control.clock.now()
+        store = self._control.store
+        now = self._control.clock.now()
         found = store.requests.open([RequestKind.RECEIVED_MESSAGES], now)
         request = found[0].id if found else ""
         self.is_pending = request not in ("", self._answered)
@@ -58,11 +60,14 @@ class BackupReporter:
         for start in range(0, len(received.messages), _TOGETHER):
             store.sent_messages.keep_received(received.messages[start : start + _TOGETHER])
         if respond(store, request, report):
-            self._answered, self._is_complete, self.is_pending = request, True, False
+            self._answered = request
+            self._is_complete = True
+            self.is_pending = False
 
 
 def _consumed_queues(assignment: Assignment | None) -> tuple[str, ...]:
     if assignment is None:
         return ()
-    sockets, plugs = assignment.sockets, assignment.inbound
+    sockets = assignment.sockets
+    plugs = assignment.inbound
     return (*(socket.queue for socket in sockets), *(plug.queue for plug in plugs))

@@ -43,11 +43,13 @@ class IdleTimer:
     def restart(self) -> None:
         """Start again from zero: a message arrived."""
         self._has_begun = self._has_begun or not self._least
-        self._since, self._least = self._clock.monotonic(), 0.0
+        self._since = self._clock.monotonic()
+        self._least = 0.0
 
     def begin(self) -> bool:
         """Record that a call runs; return whether it is the first."""
-        is_first, self._has_begun = not self._has_begun, True
+        is_first = not self._has_begun
+        self._has_begun = True
         return is_first
 
     def window(self, assignment: Assignment | None) -> int:
@@ -73,7 +75,8 @@ class IdleTimer:
 
     def _must_stay(self, assignment: Assignment) -> bool:
         """Return whether the next message would start no worker, or none of this version."""
-        before, self._generation = self._generation, assignment.processor.generation
+        before = self._generation
+        self._generation = assignment.processor.generation
         return (
             before not in (None, self._generation)
             or assignment.deployment.status in _REPLACING

@@ -22,7 +22,8 @@ class Inbox:
     """
 
     def __init__(self, wake: Callable[[], None], proceed: Callable[[], float]) -> None:
-        self._wake, self._proceed = wake, proceed
+        self._wake = wake
+        self._proceed = proceed
         self._posted: deque[Work] = deque()
         self._turn = Turn(wake)
         self._turn.take()

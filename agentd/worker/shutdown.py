@@ -18,7 +18,8 @@ class Shutdown:
     """`on_change` is called at each request to end, perhaps in a signal handler."""
 
     def __init__(self, clock: Clock, on_change: Callable[[], None]) -> None:
-        self._clock, self._on_change = clock, on_change
+        self._clock = clock
+        self._on_change = on_change
         self._deadline = self._acknowledge_by = inf
         self.has_begun = False
         """Whether the worker is to end."""

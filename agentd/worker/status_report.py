@@ -124,7 +124,8 @@ class StatusReporter:
         self._failed = 0
         self.reason = ""
         """Why the executors cannot start; empty if they can."""
-        self.executor_generation, self.project_generation = 0, -1
+        self.executor_generation = 0
+        self.project_generation = -1
         self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
         self._troubles: dict[str, str] = {}
@@ -152,7 +153,8 @@ class StatusReporter:
     def set_outage(self, source: str, why: str) -> bool:
         """Set why `source` is unavailable, empty if it is not; return whether `outage` changed."""
         self._troubles[source] = why
-        before, self.outage = self.outage, next(filter(None, self._troubles.values()), "")
+        before = self.outage
+        self.outage = next(filter(None, self._troubles.values()), "")
         if self.outage != before:
             log.warning("%s", self.outage or "state and broker are available again")
         return self.outage != before
@@ -220,7 +222,8 @@ class StatusReporter:
         if comparable == self._last_report and status.at - self._at < REPEAT:
             return
         is_news = self._last_report is None or comparable.is_news_after(self._last_report)
-        self._last_report, self._at = comparable, status.at
+        self._last_report = comparable
+        self._at = status.at
         try:
             write_atomically(Path(self._path), msgspec.json.encode(status), is_durable=False)
             if is_news:

@@ -52,7 +52,10 @@ class ValueTransfers:
         folder: Callable[[], ValueFolder],
         report: Callable[[str], None],
     ) -> None:
-        self._control, self._inbox, self._folder, self._report = control, inbox, folder, report
+        self._control = control
+        self._inbox = inbox
+        self._folder = folder
+        self._report = report
         self._fetching, self._storing = ThreadPoolExecutor(_THREADS), ThreadPoolExecutor(_THREADS)
         self._background = ThreadPoolExecutor(1)
         self._stopping = threading.Event()
@@ -228,7 +231,8 @@ class ValueTransfers:
 
     def release(self, calls: Sequence[ActiveCall]) -> None:
         """Delete the files that only these calls needed, and give up fetching them."""
-        large, waiting = set[str](), set[str]()
+        large = set[str]()
+        waiting = set[str]()
         for call in calls:
             if user := self.users.pop(id(call), None):
                 self._requested.discard(id(call))
@@ -255,7 +259,8 @@ class ValueTransfers:
         if now < self._renew_at or (self._renewal and not self._renewal.done()):
             return
         self._renew_at = now + RENEWAL / 2
-        recent, self._recent = self._recent, set()
+        recent = self._recent
+        self._recent = set()
         if unused := self._files.keys() - recent:
             self._delete(unused, ())
         recent.update(name for _, name in self._streamed)

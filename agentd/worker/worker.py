@@ -121,7 +121,8 @@ class Worker:
         )
 
     def _make_consumer(self, control: Control) -> Consumer:
-        run, now = self._inbox.run, self._clock.monotonic
+        run = self._inbox.run
+        now = self._clock.monotonic
         return Consumer(
             control.broker,
             self._identity.worker,
@@ -183,7 +184,8 @@ class Worker:
         return self.shutdown.is_complete(has_executors=is_alive, has_deliveries=has_calls)
 
     def _run_once(self) -> None:
-        now, until = self._clock.monotonic(), self._next_work()
+        now = self._clock.monotonic()
+        until = self._next_work()
         select = partial(self._selector.select, 0.0 if self._inbox else until - now)
         for key, events in self._inbox.wait(select, until):
             self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
@@ -226,7 +228,8 @@ class Worker:
     # Assignment
 
     def _assign(self, assignment: Assignment | None) -> None:
-        before, self._assignment = self._assignment, assignment
+        before = self._assignment
+        self._assignment = assignment
         if assignment is None:
             log.info("the deployment was deleted")
             self.shutdown.begin()
@@ -262,7 +265,8 @@ class Worker:
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start the executors of an assignment; those that run are replaced only if their setup changed."""
-        before, self._setup = self._setup, assignment
+        before = self._setup
+        self._setup = assignment
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
         self._has_timeouts = bool(self._timeout()) or any(timeouts)
         is_new = before is None or needs_new_executors(before, assignment, self._identity)
@@ -299,7 +303,8 @@ class Worker:
             new := executor_setup.built_identity(old, generation)
         ):
             return False
-        self._identity, self._reporter.project_generation = new, generation
+        self._identity = new
+        self._reporter.project_generation = generation
         is_outdated = new.paths != old.paths or self._reporter.executor_generation != generation
         return is_outdated or bool(self._triage.unloaded)
 
@@ -369,7 +374,8 @@ class Worker:
             return False
         if (call := self._triage.eager(step, self._in_flight)) is None:
             return False
-        call.tags, call.delivered = previous.take_tags(), previous.delivered
+        call.tags = previous.take_tags()
+        call.delivered = previous.delivered
         self._idle.restart()
         self._in_flight[key_of(call.message)] = call
         self._admit((call,))
@@ -545,7 +551,8 @@ class Worker:
         closed = mine is None or mine.processor.closed or is_paused(mine)
         is_ending = self.shutdown.has_begun
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
-        stuck, running = self._stable.is_stuck(), self._executors.running_calls()
+        stuck = self._stable.is_stuck()
+        running = self._executors.running_calls()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
         self._window = 0 if stuck else self._executors.window()
@@ -606,8 +613,10 @@ class Worker:
         self._release(items)
 
     def _report(self) -> None:
-        now, pool = self._clock.monotonic(), self._stable.pool
-        is_draining, canaries = self.shutdown.has_begun, self._sides.canary_pools
+        now = self._clock.monotonic()
+        pool = self._stable.pool
+        is_draining = self.shutdown.has_begun
+        canaries = self._sides.canary_pools
         view = snapshot(pool, self._assignment, now, is_draining=is_draining, canaries=canaries)
         self._reporter.write(replace(view, queue_waits=self._long_waits()), self._sides.report)
 

@@ -103,7 +103,8 @@ async def body_of(request: Request, limits: Limits) -> bytes:
         TooLarge: it exceeds the limit; the rest is not read.
         SlowRequest: it does not arrive within the time limit.
     """
-    chunks, size = [], int(request.headers.get("content-length") or 0)
+    chunks = []
+    size = int(request.headers.get("content-length") or 0)
     if size <= limits.body:
         size = 0
         try:

@@ -61,7 +61,8 @@ def application(
 ) -> tuple[Starlette, Streams]:
     """Return the application, and its streams, which must be ended before the server."""
     streams = Streams(session, limits)
-    calls, reading = CallHandlers(session, limits, streams, known), ReadHandlers(session)
+    calls = CallHandlers(session, limits, streams, known)
+    reading = ReadHandlers(session)
     approvals = ApprovalHandlers(session)
 
     async def call(request: Request) -> Response:

@@ -76,7 +76,8 @@ class ApprovalHandlers:
         token = await asyncio.to_thread(token_of, self._session, request)
         # First: the refusals of `decide` name the socket, and who has decided with which comment.
         check(token, Right.APPROVE, next(iter(token.networks), ""))
-        call_id, verdict = call_id_of(request), _VERDICTS[request.url.path.rpartition("/")[2]]
+        call_id = call_id_of(request)
+        verdict = _VERDICTS[request.url.path.rpartition("/")[2]]
         comment = await comment_of(request)
         control = self._session.control.limit_to(token).for_user("api")
         await asyncio.to_thread(approvals.decide, control, call_id, verdict, comment)
@@ -84,7 +85,8 @@ class ApprovalHandlers:
 
     async def link(self, request: Request) -> Response:
         """Show the page of a link, or decide by its form."""
-        control, token = self._session.control, request.path_params["token"]
+        control = self._session.control
+        token = request.path_params["token"]
         try:
             if request.method != "POST":
                 found = await asyncio.to_thread(approvals.find_by_link, control, token)

@@ -72,7 +72,8 @@ class CallHandlers:
         streams: Streams,
         known: KnownAccess | None = None,
     ) -> None:
-        self._session, self._streams = session, streams
+        self._session = session
+        self._streams = streams
         self._limits = limits
         self._known = known
         self._missing = lru_cache(_FOLLOWED)(lambda call_id: MissingCall([call_id]))
@@ -223,7 +224,8 @@ class CallHandlers:
     async def _result(self, answer: Answer, *, is_recorded: bool = False) -> Response:
         """Return a result; a large one is passed on from its store, as a file if it is one."""
         calls.refuse_failed(answer)
-        headers, result = {"Flowctl-Call": answer.id}, answer.result or NULL
+        headers = {"Flowctl-Call": answer.id}
+        result = answer.result or NULL
         if MARK not in result.body:
             body = unmarked_value(result).body
             return Response(body, headers=headers, media_type=result.content_type)
@@ -260,7 +262,8 @@ class CallHandlers:
         call_id = call_id_of(request)
 
         def act() -> CancelledCall:
-            token, control = token_of(self._session, request), self._session.control
+            token = token_of(self._session, request)
+            control = self._session.control
             check(token, Right.SEND, next(iter(token.networks), ""))
             try:
                 call = queued.find(control.limit_to(token), call_id).call
@@ -278,7 +281,8 @@ class CallHandlers:
         """Cancel the runs with the tags of the query that have not ended, and return what each contained."""
 
         def act() -> list[Cancelled]:
-            token, given = token_of(self._session, request), request.query_params
+            token = token_of(self._session, request)
+            given = request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
             # To ignore a filter would cancel too much.
             if given.keys() - {"tag", "network", "only_tagged", "force"}:

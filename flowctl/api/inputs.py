@@ -52,7 +52,8 @@ def _values(socket: Socket, payloads: Sequence[Payload]) -> dict[str, object]:
     given = {payload.argument: decoding.json_value(payload.body) for payload in payloads}
     if socket.task is None:
         return given
-    spec, arguments = socket.spec, socket.task.arguments
+    spec = socket.spec
+    arguments = socket.task.arguments
     if "" in given:
         return dict(input_checks.values_by_name(spec, arguments, given[""], is_named=False))
     is_whole = not spec.wait_all and set(needs(arguments)) <= given.keys()

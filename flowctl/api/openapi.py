@@ -47,7 +47,8 @@ _POSITIONAL = frozenset({"POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD"})
 
 def document(sockets: Iterable[Socket], server: str = "/") -> Schema:
     """Return the description of the API with these sockets."""
-    sockets, paths = list(sockets), fixed_operations()
+    sockets = list(sockets)
+    paths = fixed_operations()
     names = _operation_ids(sockets, paths)
     schemas = {"Problem": _PROBLEM_SCHEMA, "Accepted": _ACCEPTED_SCHEMA, "Listing": _LISTING_SCHEMA}
     for socket in sockets:
@@ -232,7 +233,8 @@ def _named_parameters(socket: Socket) -> list[Schema]:
 def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
     """Return the schema of the object of arguments, for a function that needs several."""
     assert socket.task is not None
-    arguments, annotations = socket.task.arguments, _annotated(socket.task)[0]
+    arguments = socket.task.arguments
+    annotations = _annotated(socket.task)[0]
     annotations = {
         key: as_components(schema, f"{name}.{key}", components)
         for key, schema in annotations.items()

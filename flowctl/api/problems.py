@@ -71,7 +71,8 @@ def problem(
 def response_of(error: FlowError, pending_call: str = "") -> Response:
     """Return the response for an error of flowctl; `pending_call` was accepted before it, and continues."""
     more: Document = {"code": exit_codes.code_of(error)}
-    status, headers = status_of(error), {}
+    status = status_of(error)
+    headers = {}
     if isinstance(error, CallFailed | RejectedInput):
         more["kind"] = error.kind
     if isinstance(error, InvalidArguments):

@@ -93,7 +93,8 @@ class ReadHandlers:
             since=moment(given.get("since", ""), control.clock.now()),
             ascending="ascending" in given,
         )
-        tags, ran_by = given.getlist("tag"), given.get("ran_by", "")
+        tags = given.getlist("tag")
+        ran_by = given.get("ran_by", "")
         if kind in ("call", "run"):
             call_filter = selecting(control, call_filter, tags, ran_by)
         table = kinds.page(
@@ -107,7 +108,8 @@ class ReadHandlers:
         return listing(table) | ({"total": table.total} if kind == "call" else {})
 
     def _one(self, request: Request, control: Control) -> Document:
-        kind, name = _kind(request), request.path_params["name"]
+        kind = _kind(request)
+        name = request.path_params["name"]
         if kind == "call":
             name = call_id_of(request)
         if kind == "version" and "@" not in name:
@@ -123,7 +125,8 @@ class ReadHandlers:
         return listing(messages(found, control.clock.now()))
 
     def _explanations(self, request: Request, control: Control) -> Document:
-        given, now = request.query_params, control.clock.now()
+        given = request.query_params
+        now = control.clock.now()
         since, until = (moment(given.get(name, ""), now) for name in ("since", "before"))
         span = CallFilter(since=since, until=until)
         which = replays.Choice(
@@ -134,7 +137,8 @@ class ReadHandlers:
         return listing(explanations(found, now)) | {"left_out": left_out}
 
     def _logs(self, request: Request, control: Control) -> Document:
-        given, now = request.query_params, control.clock.now()
+        given = request.query_params
+        now = control.clock.now()
         log_filter = logs.Filter(
             names=tuple(given.getlist("name")),
             since=moment(given.get("since", ""), now),

@@ -51,7 +51,8 @@ def _event(value: Value, id_: object, name: str = "") -> bytes:
     if value.content_type == JSON:
         data = unmarked_value(value).body.replace(b"\n", b" ").replace(b"\r", b" ")
     else:
-        data, name = b'"%s"' % b64encode(value.body), name or "bytes"
+        data = b'"%s"' % b64encode(value.body)
+        name = name or "bytes"
     head = f"event: {name}\n" * bool(name) + f"id: {id_}\n" * (id_ is not None)
     return b"%sdata: %s\n\n" % (head.encode(), data)
 

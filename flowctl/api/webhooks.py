@@ -71,7 +71,8 @@ class WebhookHandler:
             return _refusal(error)
 
     def _accept(self, socket: Socket, headers: dict[str, str], body: bytes) -> Response:
-        control, encoding = self._session.control, headers.get("content-encoding", "")
+        control = self._session.control
+        encoding = headers.get("content-encoding", "")
         verification = webhooks.authenticate(control, self._signing_secrets, socket, headers, body)
         found = verification or webhooks.read(
             socket, headers, http_bodies.decompress(body, encoding, self._limits.body)
@@ -91,7 +92,8 @@ class WebhookHandler:
         return webhooks.signing_secrets(self._keys, socket, stored)
 
     async def _report(self, socket: Socket | None, reason: str) -> None:
-        control, key = self._session.control, (socket.id if socket else "", reason)
+        control = self._session.control
+        key = (socket.id if socket else "", reason)
         now = control.clock.monotonic()
         self._recorded_at = {key: at for key, at in self._recorded_at.items() if now - at < _QUIET}
         if key in self._recorded_at:
@@ -123,7 +125,8 @@ def _reason(error: FlowError) -> str:
 def _refusal(error: FlowError) -> Response:
     status = _status(error)
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
-        detail, headers = "the delivery cannot be accepted now", {"Retry-After": "5"}
+        detail = "the delivery cannot be accepted now"
+        headers = {"Retry-After": "5"}
         detail += "; it may have been accepted" if error.may_be_accepted else ""
         return problem(
             status,

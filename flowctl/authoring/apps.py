@@ -136,7 +136,8 @@ def _attribute(module: str, value: object) -> str:
 
 
 def _check_argument(edge: Edge) -> None:
-    target, argument = edge.target, edge.options.get("argument")
+    target = edge.target
+    argument = edge.options.get("argument")
     if argument and isinstance(target, Task):
         kinds = {item.name: item.kind.name for item in target.signature.parameters}
         if "VAR_KEYWORD" not in kinds.values():

@@ -44,7 +44,8 @@ def recipe_of(cls: type) -> Values:
     Raises:
         InvalidInput: the class is not decorated, or its declarations are invalid.
     """
-    network, alone = _mark(cls, NETWORK), _mark(cls, PROCESSOR)
+    network = _mark(cls, NETWORK)
+    alone = _mark(cls, PROCESSOR)
     mark = network or alone
     if not mark:
         remedy = "decorate it with @network or @processor of flowctl.authoring"
@@ -197,7 +198,8 @@ def _entries(cls: type) -> Iterator[DecoratedFunction]:
 def _processor(member: Member, members: list[Member]) -> Values:
     options = dict(member.options)
     description = options.pop("description", "")
-    is_canvas, is_network = options.get("type") in CANVASES, "network" in options
+    is_canvas = options.get("type") in CANVASES
+    is_network = "network" in options
     for key in options.keys() & {"steps", "final"}:
         options[key] = _step(f"{member.name}.{key}", options[key], members)
     declared_source = options.pop("source", None)

@@ -18,7 +18,8 @@ class ScopedBroker:
     """
 
     def __init__(self, broker: Broker, networks: Sequence[str]) -> None:
-        self._broker, self._networks = broker, frozenset(networks)
+        self._broker = broker
+        self._networks = frozenset(networks)
 
     def __getattr__(self, name: str) -> Any:
         """Return the methods that name no queue."""

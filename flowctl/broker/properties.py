@@ -167,7 +167,9 @@ def republish_headers(headers: Mapping[Any, Any]) -> dict[Any, Any]:
 
 def _headers(message: Message) -> dict[str, Any]:
     # The messages of one send have the same values; to compare them is faster than a hash.
-    values, sent_at, last = _field_values(message), message.sent_at, _last_headers[0]
+    values = _field_values(message)
+    sent_at = message.sent_at
+    last = _last_headers[0]
     is_same = values == last[0]
     if is_same and sent_at is last[1] and not message.extra:
         return last[3].copy()

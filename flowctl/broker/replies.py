@@ -34,7 +34,8 @@ def reply_message(request: Message, answer: Answer) -> Outgoing:
     if answer.times is not None:
         extra[TIMES] = msgspec.json.encode(answer.times).decode()
     if value is None or len(value.body) > MAX_REPLIED:
-        value, extra[LEFT_OUT] = Value(b"", value.content_type if value else JSON), "yes"
+        value = Value(b"", value.content_type if value else JSON)
+        extra[LEFT_OUT] = "yes"
     return Outgoing(queue=QueueName(request.reply_to), message=request.reply(value, extra))
 
 
@@ -51,7 +52,8 @@ def read_reply(message: Message) -> Answer | None:
     """Return the answer contained in a reply, or None if it is not one."""
     try:
         status = CallStatus(message.extra.get(STATUS, ""))
-        failure, result = None, None
+        failure = None
+        result = None
         if LEFT_OUT not in message.extra:
             if status is CallStatus.FINISHED:
                 result = Value(message.body, message.content_type)

@@ -28,7 +28,8 @@ class Backend(RecordBackend):
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return the outcomes and entries with these IDs, also those of tasks that were sent to another application."""
-        control, own = CLUSTER.session.control, CLUSTER.network(self.app)
+        control = CLUSTER.session.control
+        own = CLUSTER.network(self.app)
         found = task_records.read(control, own, ids)
         for network in CLUSTER.applied_networks() - {own}:
             # An ID that the application has chosen may mean another task in another network.

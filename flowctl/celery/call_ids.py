@@ -71,7 +71,8 @@ def with_claimed_ids(
 
 
 def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[CallId]:
-    traffic, sent = control.store.traffic, set(_sent)
+    traffic = control.store.traffic
+    sent = set(_sent)
     # Tasks send other texts than UUIDs under their own call IDs, without regard to claims.
     sends = [
         (own := own_call_id(network, id_), own == call_id_of(id_) and id_ not in sent)

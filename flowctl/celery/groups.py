@@ -37,10 +37,12 @@ class GroupSender:
     """Replaces `release` of a connection until that is called."""
 
     def __init__(self, connection: Any, app: Any) -> None:
-        self._connection, self._app = connection, app
+        self._connection = connection
+        self._app = app
         self._release, connection.release = connection.release, self
         self._waiting: deque[Send] = deque()
-        self._arrived, self._is_complete = threading.Event(), False
+        self._arrived = threading.Event()
+        self._is_complete = False
         self._error: BaseException | None = None
         self._added: list[Send] = []
         self._accepted: list[str] = []

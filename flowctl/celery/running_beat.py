@@ -15,14 +15,16 @@ def skip_scheduled_entries(sender: Any, **_: Any) -> None:
     """Handle `beat_init`: the service sends only entries that are unknown to the application's settings."""
     from flowctl.portable.celery import beat
 
-    app, scheduler = sender.app, sender.scheduler
+    app = sender.app
+    scheduler = sender.scheduler
     if isinstance(sender, beat.ExecutorService) or not uses_flowctl(app):
         return
     if beat.has_scheduler(app):
         log.warning("flowctl runs beat_scheduler, so this process sends nothing; stop it")
         _suspend(scheduler)
         return
-    names, apply_entry = beat.entries(app).keys(), scheduler.apply_entry
+    names = beat.entries(app).keys()
+    apply_entry = scheduler.apply_entry
     log.warning("flowctl runs the entries of beat_schedule, so this process skips them")
 
     def apply_other_entry(entry: Any, producer: Any = None) -> None:

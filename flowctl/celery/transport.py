@@ -108,8 +108,10 @@ class Channel(channel.Channel):
 
     def send(self, message: TaskMessage, app: Any) -> None:
         """Publish a task; one of a group is confirmed when the group has been sent."""
-        control, entry = CLUSTER.session.control, message.value[CELERY]
-        socket, delay = CLUSTER.socket(app, message.queue, message.task), message.delay()
+        control = CLUSTER.session.control
+        entry = message.value[CELERY]
+        socket = CLUSTER.socket(app, message.queue, message.task)
+        delay = message.delay()
         if "chord" in entry and isinstance(app.backend, RecordBackend):
             _refuse_other_network(message.task, socket.network, CLUSTER.network(app))
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)

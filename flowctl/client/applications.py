@@ -84,7 +84,8 @@ class ApplicationCluster(ABC, Generic[App]):
     def close(self) -> None:
         """Close the connections; the next use reads the settings again."""
         with self._lock:
-            session, self._session = self._session, None
+            session = self._session
+            self._session = None
             self._last.answers.clear()
         if session:
             atexit.unregister(self.close)
@@ -119,7 +120,8 @@ class ApplicationCluster(ABC, Generic[App]):
         Raises:
             NotFound: the application or the queue is not applied.
         """
-        own, sockets = socket_of(queue, task), self.sockets(app, task)
+        own = socket_of(queue, task)
+        sockets = self.sockets(app, task)
         if not receiver_of(own, sockets):
             self._networks(is_urgent=True)
             sockets = self.sockets(app, task)

@@ -115,7 +115,8 @@ class Flow:
         return Socket(self._session, name)
 
     def __dir__(self) -> list[str]:
-        control, network = self._session.control, self._session.settings.network
+        control = self._session.control
+        network = self._session.settings.network
         named = [processor.name for processor in processors.list_processors(control, network)]
         return sorted({*object.__dir__(self), *named})
 
@@ -128,7 +129,8 @@ class Flow:
         Raises:
             NotFound: no socket runs the function.
         """
-        control, network = self._session.control, self._session.settings.network
+        control = self._session.control
+        network = self._session.settings.network
         found = sockets.of_function(control, module, task, network)
         return Socket(self._session, found.address)
 
@@ -204,7 +206,8 @@ class Flow:
         """
         if limit < 1:
             raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
-        control, status = self._session.control, (CallStatus.FAILED,) if failed else ()
+        control = self._session.control
+        status = (CallStatus.FAILED,) if failed else ()
         base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
         return calls.page(control, call_selectors.selecting(control, base, tags, ran_by))[0]
 

@@ -104,7 +104,8 @@ class Handle(handles.Handle[T_co]):
         self._session = session
         self._pending = pending
         self._record = record
-        self._converter, self._yields = converter, yields
+        self._converter = converter
+        self._yields = yields
 
     @property
     def id(self) -> str:
@@ -175,7 +176,8 @@ class Handle(handles.Handle[T_co]):
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
         """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on."""
-        timeout, reader = timeout_seconds(timeout), self._reader(start)
+        timeout = timeout_seconds(timeout)
+        reader = self._reader(start)
         try:
             while page := reader.next_page(timeout):
                 yield from (self._load(value, self._yields) for value in page)
@@ -187,7 +189,8 @@ class Handle(handles.Handle[T_co]):
         self, timeout: Duration | None = None, *, start: int = 0
     ) -> AsyncIterator[Any]:
         """Yield the same as `stream`, without blocking the event loop."""
-        timeout, reader = timeout_seconds(timeout), await in_thread(self._reader, start)
+        timeout = timeout_seconds(timeout)
+        reader = await in_thread(self._reader, start)
         try:
             while page := await reader.next_page_async(timeout):
                 for value in page:
@@ -278,7 +281,8 @@ class Handle(handles.Handle[T_co]):
         try:
             return self.call.status.value
         except NotFound:
-            control, ids = self._session.control, self._pending.ids
+            control = self._session.control
+            ids = self._pending.ids
             if calls.is_dropped(control, ids):
                 return CallStatus.CANCELLED.value
             is_foreign = isinstance(self._pending, results.RecordedCall)

@@ -205,7 +205,8 @@ class LocalFlow:
 
     def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:
         """Return the arguments, by name, of each send to a task by the test or by other tasks."""
-        queue, converters = self._socket(task).queue, task.signature.converters
+        queue = self._socket(task).queue
+        converters = task.signature.converters
         bodies: dict[str, bytes] = {}
         for sent in self._queue.sent or ():
             if sent.queue == queue and sent.message.content_type == ARGUMENTS:
@@ -458,7 +459,8 @@ class _Dispatcher(sending.Dispatcher):
         self._flow = flow
 
     def send(self, request: sending.Request) -> Handle[Any]:
-        task, flow = request.task, self._flow
+        task = request.task
+        flow = self._flow
         options = options_of(request)
         value = payload_of(request)
         return flow._send(flow._socket(task), value, options, task)
@@ -490,7 +492,8 @@ def _unmocked(apps: Iterable[object]) -> Iterator[None]:
     """Put back the tasks that mocks have replaced, while they are looked up by name."""
     with ExitStack() as stack:
         for task in (task for app in apps if isinstance(app, App) for task in app.tasks.values()):
-            names, name = getattr(sys.modules.get(task.__module__), "__dict__", {}), task.__name__
+            names = getattr(sys.modules.get(task.__module__), "__dict__", {})
+            name = task.__name__
             if (
                 name in names
                 and names[name] is not task

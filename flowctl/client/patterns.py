@@ -68,7 +68,8 @@ class PatternPart(ABC):
         Raises:
             InvalidInput: a tag is invalid, or they are too many.
         """
-        other, (was, until) = copy(self), self._urgency
+        other = copy(self)
+        (was, until) = self._urgency
         other._urgency = priority or was, until if expires is None else expires  # noqa: SLF001
         other._tags = SendOptions(tags=self._tags).with_tags(tags).tags  # noqa: SLF001
         return other
@@ -297,7 +298,8 @@ def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "st
             raise InvalidInput("a funnel needs `final`", remedy="funnel([a, b], c)")
         *branches_, last = branches
         return funnel(*branches_, final=last, errors=errors)  # type: ignore[arg-type]
-    made, end = _parts(branches), part(final)
+    made = _parts(branches)
+    end = part(final)
     node = Funnel(
         branches=tuple(pattern.node for pattern in made), final=end.node, keep=_keeps(errors)
     )

@@ -60,7 +60,8 @@ def _handles(
     *,
     have_results: bool,
 ) -> Iterator[Handle]:
-    clock, is_more = session.control.clock, True
+    clock = session.control.clock
+    is_more = True
     looked_at = clock.monotonic()
     while sent:
         is_missing = have_results and not sent[0].is_known

@@ -130,7 +130,8 @@ class ClusterDispatcher(Dispatcher):
             record = _find(session, task, is_awaited=True)
         if request.delay:
             return self.send(request)
-        requester, payloads = session.requester, [payload_of(request)]
+        requester = session.requester
+        payloads = [payload_of(request)]
         will_wait = may_block or requester.is_idle
         pending = requester.send(record, payloads, options_of(request), will_wait=will_wait)
         return Handle(session, pending, record, *converters_of(task))

@@ -137,7 +137,8 @@ def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool
     >>> value_of(Value(b"\\x89PNG", "image/png"))
     b'\\x89PNG'
     """
-    body, content_type = result.body, result.content_type
+    body = result.body
+    content_type = result.content_type
     if content_type == JSON:
         try:
             if MARK not in body:

@@ -67,8 +67,10 @@ def decrypt(encrypted: str, private: str, place: str) -> str:
     Raises:
         Malformed: it was changed, or encrypted with another key or for another place.
     """
-    receiver, content = _private(private), _bytes(encrypted)
-    own, rest = content[:_SIZE], content[_SIZE:]
+    receiver = _private(private)
+    content = _bytes(encrypted)
+    own = content[:_SIZE]
+    rest = content[_SIZE:]
     try:
         shared = receiver.exchange(X25519PublicKey.from_public_bytes(own))
         cipher = ChaCha20Poly1305(

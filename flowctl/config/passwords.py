@@ -43,7 +43,8 @@ def login_of(url: str) -> str:
     >>> login_of("pyamqp://me:secret@mq:5672//"), login_of("postgresql://db/flow?user=me")
     ('amqp://me@mq:5672', 'postgresql://me@db')
     """
-    found, user = _URL.match(url), user_of(url)
+    found = _URL.match(url)
+    user = user_of(url)
     if not found or not user:
         return ""
     kind = "amqp" if _is_broker(url) else "postgresql"
@@ -115,7 +116,8 @@ def forget(file: Path, url: str) -> None:
 
 
 def _put(file: Path, url: str, choose: Callable[[tuple[str, ...]], tuple[str, ...]]) -> None:
-    login, own = login_of(url), password_of(url)
+    login = login_of(url)
+    own = password_of(url)
     with _edit_entries(file) as entries:
         before = entries.get(login, _Entry())
         is_known = _digest(url, own) in before.known

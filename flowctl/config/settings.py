@@ -310,7 +310,8 @@ def _here() -> Path:
 
 
 def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
-    values, origin = dict(DEFAULTS), dict.fromkeys(DEFAULTS, "default")
+    values = dict(DEFAULTS)
+    origin = dict.fromkeys(DEFAULTS, "default")
     for layer, place in sources.layers():
         for name, value in layer.items():
             values[name], origin[name] = value.strip(), place

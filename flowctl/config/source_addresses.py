@@ -63,7 +63,8 @@ def _read_url(address: str, *, is_pattern: bool) -> SourceAddress:
     Raises:
         ValueError: it is invalid, or programs may read it in different ways.
     """
-    is_package, address = address.startswith("git+"), address.removeprefix("git+")
+    is_package = address.startswith("git+")
+    address = address.removeprefix("git+")
     if found := _SCP.fullmatch(address):
         address = f"ssh://{found[1]}/{found[2]}"
     parts = urlsplit(address)

@@ -75,10 +75,12 @@ def _syntax_error(reason: str, text: str, file: str) -> Misconfigured:
     remedy = "correct or remove the file"
     if not (found := _PLACE.search(reason)):
         return Misconfigured(f"{file}: {reason}", remedy=remedy)
-    line, column = int(found[1]), int(found[2])
+    line = int(found[1])
+    column = int(found[2])
     reason = reason.replace(found[0], "")
     if cause := texts.find_pasted_character(text.split("\n")[line - 1][column - 1 :]):
-        reason, remedy = f"{cause[0]} is not TOML", cause[1]
+        reason = f"{cause[0]} is not TOML"
+        remedy = cause[1]
     return Misconfigured(f"{file}:{line}: {reason}", remedy=remedy)
 
 
@@ -91,7 +93,9 @@ def line_of(text: str, keys: Sequence[str], word: str = "") -> int:
     6
     """
     lines = text.splitlines()
-    best, depth, table = 0, 0, []
+    best = 0
+    depth = 0
+    table = []
     for number, line in enumerate(lines, 1):
         if header := _HEADER.match(line):
             table = _words(header[2])
@@ -101,7 +105,8 @@ def line_of(text: str, keys: Sequence[str], word: str = "") -> int:
         else:
             continue
         if len(path) > depth and path == list(keys[: len(path)]):
-            best, depth = number, len(path)
+            best = number
+            depth = len(path)
     if word and best:
         found = (n for n, line in enumerate(lines[best - 1 :], best) if word in line)
         return next(found, best)

@@ -42,14 +42,16 @@ class ExtensionProcess:
     """One extension, started at its first use. The process ends with this object, or the thread that uses it."""
 
     def __init__(self, kind: Kind, name: str) -> None:
-        self._kind, self._name = kind, name
+        self._kind = kind
+        self._name = name
         self._process: subprocess.Popen[bytes] | None = None
         self._killed: subprocess.Popen[bytes] | None = None
         self._received = b""
         self._is_imported = False
         self._due = 0.0
         """Without a process, the earliest time of its start; then the latest of its import."""
-        self._failures, self._failed_at = 0, 0.0
+        self._failures = 0
+        self._failed_at = 0.0
         self._cause = ""
 
     def __del__(self) -> None:
@@ -101,8 +103,10 @@ class ExtensionProcess:
 
     def close(self) -> int | None:
         """End the process and its children; return its exit status, if known."""
-        process, self._process = self._process, None
-        self._is_imported, self._received = False, b""
+        process = self._process
+        self._process = None
+        self._is_imported = False
+        self._received = b""
         if process is None:
             return None
         with suppress(OSError):  # before it is reaped, no other group can have this number
@@ -143,7 +147,8 @@ class ExtensionProcess:
                 self._received += chunk
                 if len(self._received) > _LARGEST_REPLY:
                     raise self._fail("returned more than 1 MiB")
-            received, self._received = self._received, b""
+            received = self._received
+            self._received = b""
             return decoding.decode(received, Reply)
         except OSError as error:
             raise self._fail(_describe_end(self.close())) from error

@@ -168,7 +168,8 @@ class ProcessorLoad(Struct, frozen=True):
     @property
     def busy_percent(self) -> float | None:
         """The percentage of the concurrency that is in use."""
-        spec, running = self.processor.spec, self.processor.running_concurrency
+        spec = self.processor.spec
+        running = self.processor.running_concurrency
         capacity = self.executors if spec.calls_per_executor == 1 else running
         return round(100 * self.busy / capacity, 1) if capacity else None
 

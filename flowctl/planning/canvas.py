@@ -111,7 +111,8 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
 
 def complete_list(program: Node, path: Path, bodies: Sequence[bytes]) -> Iterator[Move]:
     """Yield the moves that follow when the list of a pattern is full."""
-    node, value = at(program, path), Value(_list(filter(None, bodies)))
+    node = at(program, path)
+    value = Value(_list(filter(None, bodies)))
     if isinstance(node, Funnel):
         return _follow(program, ((*path, len(node.branches)), value, False))
     return _follow(program, (path, value, True))
@@ -195,7 +196,8 @@ def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator
         return
     if not isinstance(at(program, path), Step):
         yield Close(path)
-    above, index = path[:-1], path[-1]
+    above = path[:-1]
+    index = path[-1]
     node = at(program, above)
     if isinstance(node, Pipeline) and index + 1 < len(node.steps):
         tasks.append(((*above, index + 1), value, False))
@@ -228,7 +230,8 @@ def _list(bodies: Iterable[bytes]) -> bytes:
 
 def tolerant_pattern(program: Node, path: Path) -> Path | None:
     """Return the path of the innermost pattern around a position that accepts failures as values."""
-    node, found = program, None
+    node = program
+    found = None
     for depth, index in enumerate(path):
         in_list = not isinstance(node, Pipeline) and not _is_last(node, index)
         if in_list and isinstance(node, Parallel | Funnel | Segment) and node.keep:
@@ -267,7 +270,8 @@ def describe_path(program: Node, path: Path) -> str:
     >>> describe_path(Pipeline(steps=(inner,)), (0, 1))
     'pipeline[0].parallel[1] (b.y)'
     """
-    words, node = [], program
+    words = []
+    node = program
     for index in path:
         is_final = isinstance(node, Funnel) and index == len(node.branches)
         words.append(f"{name_of(node)}{'.final' if is_final else f'[{index}]'}")

@@ -61,7 +61,8 @@ def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketC
 
 def _noise(findings: Iterable[CallFinding]) -> set[str]:
     """Return the kinds of changes that vary so often that a second run with the same value is chance."""
-    changed, stable = Counter[str](), Counter[str]()
+    changed = Counter[str]()
+    stable = Counter[str]()
     varied = defaultdict[str, list[FieldChange]](list)
     for finding in findings:
         changed.update({change.kind for change in finding.changes})

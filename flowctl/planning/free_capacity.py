@@ -144,7 +144,8 @@ class FreeCapacity:
                 queue.put(name, self)
 
     def _host(self, name: str, needs: Reservation, executors: int) -> Host:
-        agent, left = self.agents[name], self.left[name]
+        agent = self.agents[name]
+        left = self.left[name]
         return Host(
             name=name, labels=agent.labels, slots=agent.slots, free_slots=max(0, left.slots),
             room=left.fits(needs), executors=executors, cpu_percent=agent.resources.cpu_percent,

@@ -154,12 +154,14 @@ class Progress(Struct, frozen=True):
 
 def progress(processor: Processor) -> Progress:
     """Return whether a processor is in its desired state, and what is missing."""
-    name, spec = processor.name, processor.spec
+    name = processor.name
+    spec = processor.spec
     if spec.network:  # its copies do the work, and have their own states
         return Progress(True, f"{name} is network {spec.network}")
     if not spec.enabled or processor.requested_status is not Desired.RUNNING:
         return _progress_to_rest(processor)
-    running, deployed = processor.running_concurrency, processor.deployed_concurrency
+    running = processor.running_concurrency
+    deployed = processor.deployed_concurrency
     if spec.scale is None and spec.concurrency == 0:
         return Progress(running == 0, f"{name} has no running executors")
     desired = spec.scale.min if spec.scale else spec.concurrency

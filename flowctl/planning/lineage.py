@@ -27,7 +27,8 @@ class Lineage:
         self, calls: Sequence[Call], links: Mapping[str, str], canvases: Container[str]
     ) -> None:
         self.calls: dict[str, Call] = {call.id: call for call in calls}
-        self._links, self._canvases = links, canvases
+        self._links = links
+        self._canvases = canvases
         self._children: dict[str, list[Call]] = defaultdict(list)
         self._at_socket: dict[_Place, list[Call]] = defaultdict(list)
         self._steps: dict[str, set[CallId]] = {}

@@ -52,7 +52,8 @@ def judge(
     lost_after: float,
 ) -> LivenessChanges:
     """Return the agents that are suspect or lost now; stopped agents are neither."""
-    suspect, lost = [], []
+    suspect = []
+    lost = []
     for agent in agents:
         silence = now - last_beats[agent.name].seen_at if agent.name in last_beats else 0.0
         listening = agent.status in _MONITORED

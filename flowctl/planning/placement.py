@@ -163,7 +163,8 @@ class _Draft:
             for claim in self._free_claims(processor):
                 kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
                 if claim.agent in over and self._of(claim) > kept:
-                    spec, used = processor.spec, self._slots(claim, self._of(claim))
+                    spec = processor.spec
+                    used = self._slots(claim, self._of(claim))
                     excess = over[claim.agent].excess(spec.resources)
                     slots = min(excess, used - self._slots(claim, kept))
                     over[claim.agent].take(spec.resources, -slots)
@@ -173,12 +174,15 @@ class _Draft:
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
-        key, spec, deployed = (processor.network, processor.name), processor.spec, 0
+        key = (processor.network, processor.name)
+        spec = processor.spec
+        deployed = 0
         missing = target_concurrency(processor) - self._ending.get(key, 0)
         if key in self._claims:
             deployed = self._deployed_concurrency(processor)
             missing = self._fill_executors(processor, missing - deployed)
-        lack, reason = spec.executors_for(missing), ""
+        lack = spec.executors_for(missing)
+        reason = ""
         placed = self._place(processor, lack) if missing > 0 else {}
         if placed:
             missing -= self._add(processor, placed, missing)
@@ -198,7 +202,8 @@ class _Draft:
 
     def _place(self, processor: Processor, executors: int) -> Mapping[str, int] | None:
         """Assign agents to so many executors by the strategy; None if that has to wait."""
-        name, spec = self._strategy(processor), processor.spec
+        name = self._strategy(processor)
+        spec = processor.spec
         if built_in := STRATEGY.built_in.get(name):
             hosts = self._capacity.best_hosts(spec, executors, packs=name == "efficient")
         elif self._capacity.has_room(spec):
@@ -260,7 +265,8 @@ class _Draft:
     def _add(self, processor: Processor, placed: Mapping[str, int], missing: int) -> int:
         """Add executors for at most `missing` calls, with the rest on the last agent; return their concurrency."""
         present = {claim.agent: claim for claim in self._free_claims(processor) if self._of(claim)}
-        calls, last = processor.spec.calls_per_executor, [*placed][-1]
+        calls = processor.spec.calls_per_executor
+        last = [*placed][-1]
         offered = sum(placed.values()) * calls
         unused = max(0, offered - missing)
         for agent, executors in sorted(placed.items()):

@@ -36,7 +36,8 @@ class JoinSocket(NamedTuple):
 
         `by_source` are the calls of one run at this socket, by the selected call that they followed from, or "".
         """
-        spec, is_gather = self.socket.spec, any(plug.spec.gather for plug in self.plugs)
+        spec = self.socket.spec
+        is_gather = any(plug.spec.gather for plug in self.plugs)
         for source, calls in by_source.items():
             given = {call.plug if spec.wait_all else call.argument for call in calls}
             missing = self._needed() - given if any(given) else set()

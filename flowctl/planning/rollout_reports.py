@@ -19,7 +19,8 @@ _RECENT = 900.0
 
 def sides(rollout: Rollout) -> list[Sides]:
     """Return what both versions of each processor have done."""
-    evidence, found = evidence_of(rollout.evidence), []
+    evidence = evidence_of(rollout.evidence)
+    found = []
     for name, previous in sorted(rollout.previous.items()):
         sockets = evidence.of_processor(name).values()
         old = _side(previous, 100 - rollout.share, sum_of(own.old for own in sockets))

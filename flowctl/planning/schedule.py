@@ -73,7 +73,8 @@ def latest(schedule: Schedule, after: datetime, now: datetime) -> datetime | Non
         every = timedelta(seconds=schedule.every)
         count = (now - after) // every
         return after + count * every if count > 0 else None
-    since, margin = now, timedelta(seconds=1)
+    since = now
+    margin = timedelta(seconds=1)
     while since > after:
         # The backward search finds it in one step, but is wrong near a clock change.
         # So search forward from ever earlier times until there is a result.

@@ -50,10 +50,12 @@ def why_exceeded(agent: Agent, left: Amounts, needs: Reservation) -> str:
 
 def _why_reserved(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
     """Return which reservation fits no agent with a free slot; empty if only slots are lacking."""
-    needs, largest = spec.resources, capacity.largest(spec) if spec.resources else None
+    needs = spec.resources
+    largest = capacity.largest(spec) if spec.resources else None
     if largest is None:
         return ""
-    memory, gpus = f"{size(needs.memory)} of memory", plural(needs.gpu, "GPU")
+    memory = f"{size(needs.memory)} of memory"
+    gpus = plural(needs.gpu, "GPU")
     if needs.memory > largest.memory[0]:
         free, name = largest.memory
         is_close = size(free) == size(needs.memory)

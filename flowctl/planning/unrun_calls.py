@@ -80,7 +80,8 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     @property
     def is_awaited(self) -> bool:
         """Whether its end must be recorded: for users, or for a gather, canvas, sender or error plug."""
-        message, destination = self.message, self.destination
+        message = self.message
+        destination = self.destination
         is_needed = message.gathers or message.canvas or message.reply_to or destination.error_plugs
         return destination.track is not Track.NONE or bool(is_needed) or message.attempt > 1
 
@@ -109,7 +110,8 @@ def outcome(
 
     `joined` are its values if it has completed a join or gather.
     """
-    message, destination = unrun.message, unrun.destination
+    message = unrun.message
+    destination = unrun.destination
     tickets = _tickets(unrun, joined)
     is_absence = message.content_type == ABSENT and not joined
     given = _joined_input(destination, joined) if joined else message
@@ -197,7 +199,8 @@ def timed_out(
 
     It becomes a dead letter unless an error plug of its network takes it, within the failure.
     """
-    argument, message = value.slot.argument, value.slot.message
+    argument = value.slot.argument
+    message = value.slot.message
     missing = [name for name in needed if name not in value.present]
     failure = Failure(
         type=JOIN_TIMEOUT,
@@ -243,7 +246,8 @@ def _dead_letter(destination: Destination, message: Message, failure: Failure) -
 def _reports(
     unrun: UnrunCall, call: Call, given: Value, scatters: tuple[Gather, ...]
 ) -> list[Outgoing]:
-    message, at = unrun.message, call.finished_at
+    message = unrun.message
+    at = call.finished_at
     assert at is not None
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
     assert call.failure is not None

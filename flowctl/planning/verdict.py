@@ -61,9 +61,12 @@ def _mean(*parts: list[float]) -> float:
 
 def _failure_gains(test: SequentialTests) -> _Gains:
     """Score values that are 1 for a success: no additional failures are tolerated, and 2 % are refused."""
-    old, new, both = _mean(test.old), _mean(test.new), _mean(test.old, test.new)
+    old = _mean(test.old)
+    new = _mean(test.new)
+    both = _mean(test.old, test.new)
     # If the versions are equal, a failure falls on each of these calls with the same probability.
-    excess, peers = (1 - new) / (1 - both) - 1 if both < 1 else 0.0, len(test.old) / len(test.new)
+    excess = (1 - new) / (1 - both) - 1 if both < 1 else 0.0
+    peers = len(test.old) / len(test.new)
     worse = [excess * (times - 1) / (times + peers) for times in _TIMES_AS_OFTEN]
     # Beside a version that fails often itself, a small difference would take hours to exclude.
     refused = min(max(0.02, 0.8 * test.usual), 0.05)
@@ -73,7 +76,8 @@ def _failure_gains(test: SequentialTests) -> _Gains:
 
 def _slow_call_gains(test: SequentialTests) -> _Gains:
     """Score values that are 0 for an unusually slow call: 3 % more of them are tolerated, and 6 % refused."""
-    old, new = _mean(test.old), _mean(test.new)
+    old = _mean(test.old)
+    new = _mean(test.new)
     return _staked(0.97 * old - new), _staked(new - 0.94 * old)
 
 
@@ -124,7 +128,8 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
     """Add an attempt to the evidence, in the order in which attempts ended."""
     if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING):
         return
-    is_first, has_ended = attempt.attempt <= 1, attempt.status != CallStatus.RETRYING
+    is_first = attempt.attempt <= 1
+    has_ended = attempt.status != CallStatus.RETRYING
     succeeded = attempt.status == CallStatus.FINISHED
     if (socket := evidence.sockets.get(attempt.socket)) is None:
         socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
@@ -186,7 +191,8 @@ def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> N
         for index in range(len(_STAKES)):
             test.worse[index] += log1p(worse[index])
             test.good[index] += log1p(good[index])
-        test.old, test.new = [], []
+        test.old = []
+        test.new = []
     elif len(waiting) > _PAIRS:
         del waiting[0]
 
@@ -247,7 +253,8 @@ def _total_log_odds(old: SideTotals, new: SideTotals) -> float:
 
     With equal versions, a failure falls on the new side as often as a run does, also in an outage.
     """
-    share, failed = new.runs / max(1, old.runs + new.runs), old.failed_runs + new.failed_runs
+    share = new.runs / max(1, old.runs + new.runs)
+    failed = old.failed_runs + new.failed_runs
     return _log_odds(
         [
             new.failed_runs * log(times) - failed * log1p(share * (times - 1))

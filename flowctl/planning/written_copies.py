@@ -35,5 +35,6 @@ def _files(copy: WrittenCopy) -> str:
     """
     if not copy.files:
         return plural(copy.count, "file")
-    named, others = ", ".join(copy.files), copy.count - len(copy.files)
+    named = ", ".join(copy.files)
+    others = copy.count - len(copy.files)
     return f"{named} and {others:,} more" if others else named

@@ -31,7 +31,8 @@ def _versions(control: Control, which: Selection) -> Table:
 
 
 def _version(control: Control, name: str) -> Sheet:
-    found, now = versions.find(control, name), control.clock.now()
+    found = versions.find(control, name)
+    now = control.clock.now()
     return version_views.version_sheet(found.name, found.entry, found.changes, found.later, now)
 
 

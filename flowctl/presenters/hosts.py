@@ -31,7 +31,8 @@ def _agent(control: Control, name: str) -> Sheet:
     from flowctl.planning import findings
     from flowctl.render.cluster.health import with_findings
 
-    found, now = fleet.agent(control, name), control.clock.now()
+    found = fleet.agent(control, name)
+    now = control.clock.now()
     claims, own = fleet.agent_assignments(control, name)
     own = fleet.with_releases(control, own)
     unreserved = reserved.unreserved_offers(control, [found])

@@ -26,7 +26,8 @@ def variables(group: type[object]) -> Iterator[Variable]:
     """Yield the variables of a dataclass whose fields are `Annotated[float, HELP]`, in seconds."""
     hints = get_type_hints(group, include_extras=True)
     for field in fields(group):  # type: ignore[arg-type]
-        help_text, default = hints[field.name].__metadata__[0], getattr(group(), field.name)
+        help_text = hints[field.name].__metadata__[0]
+        default = getattr(group(), field.name)
         yield Variable(f"FLOWCTL_{field.name.upper()}", help_text, default)
 
 

@@ -60,7 +60,8 @@ class Turn:
         finally:
             self._until = 0.0  # first: others must not delay the owner any further
             self.take()
-        error, self._error = self._error, None
+        error = self._error
+        self._error = None
         if error is not None:
             raise error
         return found

@@ -43,7 +43,8 @@ def open_pipe_in(folder: Path, name: str) -> tuple[Path, int]:
         OSError: the pipe cannot be created.
     """
     folder.mkdir(mode=0o700, exist_ok=True)
-    pipe, hidden = folder / name, folder / f".{name}"
+    pipe = folder / name
+    hidden = folder / f".{name}"
     number = open_pipe(hidden)
     # `notify_all` removes pipes without a reader, so the name appears only after opening.
     hidden.rename(pipe)

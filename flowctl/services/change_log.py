@@ -83,7 +83,8 @@ def on_renamed(control: Control, command: str, act: Callable[[], None], changes:
     Raises:
         Refused: another person locked an object that `act` changes.
     """
-    journal, network = control.store.journal, changes.network
+    journal = control.store.journal
+    network = changes.network
 
     def work() -> tuple[None, Entry | None]:
         before = journal.desired_state(network)

@@ -57,7 +57,8 @@ class LazyBroker(ProcessBound):
     def close(self) -> None:
         """Close the broker if it was opened."""
         with self._lock:
-            broker, self._broker = self._broker, None
+            broker = self._broker
+            self._broker = None
         if broker is not None:
             broker.close()
 

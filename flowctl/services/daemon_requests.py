@@ -38,10 +38,14 @@ class OpenRequest(Generic[T]):
         requester: str = "",
     ) -> None:
         """Prepare a request that expires `lifetime` seconds after it is sent or renewed."""
-        self._store, self._clock, self._response_type = store, clock, response_type
+        self._store = store
+        self._clock = clock
+        self._response_type = response_type
         self._lifetime = timedelta(seconds=lifetime)
         self.id = new_id()
-        self._kind, self._body, self._requester = kind, _encode(body), requester
+        self._kind = kind
+        self._body = _encode(body)
+        self._requester = requester
 
     def __enter__(self) -> Self:
         self.send()

@@ -28,7 +28,9 @@ class RequestedQueues:
     is_requested = True
 
     def __init__(self, broker: Broker, store: Store, clock: Clock) -> None:
-        self._broker, self._store, self._clock = broker, store, clock
+        self._broker = broker
+        self._store = store
+        self._clock = clock
 
     def __getattr__(self, name: str) -> Any:
         """Return the methods that only publish, or read the length of queues."""
@@ -64,7 +66,8 @@ class RequestedQueues:
 
     def browse(self, queue: str) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""
-        offset, limit = 0, PAGE
+        offset = 0
+        limit = PAGE
         while page := self.peek(queue, limit=limit, offset=offset):
             yield page
             offset += len(page)
@@ -129,7 +132,8 @@ class RequestedQueues:
             if answers or not self._store.requests.is_accepted(request.id):
                 return bool(answers) or now - began > time_left(ACCEPTED)
             if (present := self._store.scheduling.lease()) != lease:
-                lease, renewed_at = present, now
+                lease = present
+                renewed_at = now
             if now - renewed_at > SILENT:
                 raise BrokerUnavailable(
                     "the scheduler stopped during this request, which may have taken effect in part",

@@ -52,13 +52,17 @@ def until(
         TimedOut: the time is up; the message contains the last sentence.
         Refused: an obstacle prevents the condition.
     """
-    began, sentence, blocked_at = clock.monotonic(), "", math.inf
+    began = clock.monotonic()
+    sentence = ""
+    blocked_at = math.inf
     for _ in poll(PAUSES._replace(cap=longest)):
-        state, now = probe(), clock.monotonic()
+        state = probe()
+        now = clock.monotonic()
         if state.done:
             return state.sentence
         if state.sentence != sentence:
-            sentence, blocked_at = state.sentence, math.inf
+            sentence = state.sentence
+            blocked_at = math.inf
             on_change(sentence)
         blocked_at = min(blocked_at, now) if state.is_blocked else math.inf
         if now - blocked_at >= state.grace:

@@ -33,7 +33,8 @@ class DiskSpace(Repository):
         """
         if self.database.driver.shared:
             return 0
-        before, unused = self._size(), self._pragma("freelist_count")
+        before = self._size()
+        unused = self._pragma("freelist_count")
         if self._pragma("auto_vacuum"):
             for _ in range(0, unused, STEP):
                 self._release_step()
@@ -58,7 +59,8 @@ class DiskSpace(Repository):
             self.database.execute("PRAGMA incremental_vacuum(1)")
 
     def _check_rewrite(self) -> None:
-        page, unused = self._pragma("page_size"), self._pragma("freelist_count")
+        page = self._pragma("page_size")
+        unused = self._pragma("freelist_count")
         used = page * (self._pragma("page_count") - unused)
         place = self.database.driver.place
         cause = (

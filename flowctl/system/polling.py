@@ -32,7 +32,8 @@ def poll(
                 return answer
         raise TimedOut(...)
     """
-    began, attempt = clock.monotonic(), 1
+    began = clock.monotonic()
+    attempt = 1
     yield 0.0
     stop = stop or Event()
     while attempt < attempts and (left := began + timeout - clock.monotonic()) > 0:

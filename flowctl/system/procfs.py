@@ -81,9 +81,11 @@ def memory(pid: int, *, is_proportional: bool = False) -> int:
     """
     # psutil does not separate shared memory from cached files.
     if is_proportional:
-        file, names = "smaps_rollup", (b"Pss_Anon:", b"Pss_Shmem:")
+        file = "smaps_rollup"
+        names = (b"Pss_Anon:", b"Pss_Shmem:")
     else:
-        file, names = "status", (b"RssAnon:", b"RssShmem:")
+        file = "status"
+        names = (b"RssAnon:", b"RssShmem:")
     lines = _read(f"/proc/{pid}/{file}").splitlines()
     return sum(int(line.split()[1]) << 10 for line in lines if line.startswith(names))
 

@@ -50,7 +50,8 @@ class Screen:
     """Converts one output stream, and returns lines when they can no longer be overwritten."""
 
     def __init__(self) -> None:
-        self._rows, self._row = [""], 0
+        self._rows = [""]
+        self._row = 0
         self._returned = False
         """Whether the next character overwrites the current row."""
         self._unfinished = ""
@@ -61,7 +62,8 @@ class Screen:
         text = self._unfinished + text
         self._unfinished = ""
         if "\x1b" in text[-2048:] and (found := _UNFINISHED.search(text)):
-            text, self._unfinished = text[: found.start()], found[0]
+            text = text[: found.start()]
+            self._unfinished = found[0]
         moves = "\r" in text or ("\x1b" in text and _ESCAPED_MOVE.search(text))
         if moves or self._returned or len(self._rows) > 1:
             done = self._draw(text)
@@ -69,7 +71,8 @@ class Screen:
             done, newline, self._rows[0] = (self._rows[0] + text).rpartition("\n")
             done += newline
         if len(self._rows[0]) > LONGEST and len(self._rows) == 1:
-            done, self._rows[0] = done + self._rows[0], ""
+            done = done + self._rows[0]
+            self._rows[0] = ""
         return without_sequences(done)
 
     def rest(self) -> str:
@@ -81,7 +84,8 @@ class Screen:
         return [row for row in self._rows if row] if len(self._rows) > 1 else self._rows
 
     def _draw(self, text: str) -> str:
-        done, begin = [], 0
+        done = []
+        begin = 0
         for move in _MOVE.finditer(text):
             self._put(text[begin : move.start()])
             begin = move.end()
@@ -109,7 +113,8 @@ class Screen:
             self._returned = True
             return ""
         lines = "".join(f"{row}\n" for row in self._new_rows())
-        self._rows, self._row = [""], 0
+        self._rows = [""]
+        self._row = 0
         return lines
 
     def _go_up(self, count: int) -> None:

@@ -189,7 +189,8 @@ class Cockpit(App[None], inherit_bindings=False):
         self.refuse_remote("another cluster")
         settings = self._settings_of(name)
         theme = choose(self.options.theme or settings.theme, self.environ)
-        left, self.threads = self.threads, ThreadPool(self._opener(settings))
+        left = self.threads
+        self.threads = ThreadPool(self._opener(settings))
         self.settings = settings
         left.shutdown()
         if theme != self.color_theme.name:

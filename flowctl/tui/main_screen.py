@@ -178,7 +178,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def mount_view(self, view: View) -> None:
         """Replace the present view."""
-        old, self._view = self._view, view
+        old = self._view
+        self._view = view
         self.cockpit.shows_past = view.is_past
         if old is not None:
             old.remove()
@@ -221,7 +222,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.split_view.follow()
 
     def _hints(self) -> list[tuple[str, str]]:
-        view, target = self.view, self.view.target()
+        view = self.view
+        target = self.view.target()
         useless = {"quit" if self.history.can_go_back else "back", f"look.{view.word}"}
         useless.add(f"view.{view.word}")
         useless |= self.cockpit.denied
@@ -231,7 +233,9 @@ class MainScreen(Screen[None], inherit_bindings=False):
         return bars.hints(actions, self.cockpit.keymap, target, readonly=self.cockpit.readonly)
 
     def _header_state(self) -> header.State:
-        cockpit, view, trail = self.cockpit, self.view, self.history.trail
+        cockpit = self.cockpit
+        view = self.view
+        trail = self.history.trail
         return header.State(
             trail=[place.crumb for place in trail],
             network=self.context,
@@ -248,7 +252,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def _paint_message(self) -> None:
         """Show the latest message on the lower edge of the view, so that the keys stay visible."""
-        now, (width, height) = self.now(), self.size
+        now = self.now()
+        (width, height) = self.size
         notice = (
             self.action_runner.pending_changes.late_notice(now)
             or self.typeahead.late_notice(now)
@@ -318,7 +323,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def press(self, key: str) -> None:
         """Run the action of a key, or explain why it has none."""
-        keymap, target = self.cockpit.keymap, self.view.target()
+        keymap = self.cockpit.keymap
+        target = self.view.target()
         action = keymap.find(key, self.active(), target)
         if action is not None:
             self.run(action)
@@ -361,7 +367,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def open_prompt(self, question: Question) -> None:
         """Open the prompt, with the history of its sign."""
-        answered, history = question.done, self.cockpit.input_history
+        answered = question.done
+        history = self.cockpit.input_history
 
         def on_answer(text: str) -> None:
             history.add(question.sign, text)

@@ -80,13 +80,15 @@ class Leadership:
 
     def rest(self) -> float:
         """Return the seconds until the next step."""
-        every, held = self._policy.lease_renew, self._held
+        every = self._policy.lease_renew
+        held = self._held
         left = held.renewed_at + every - self._clock.monotonic() if held else 0.0
         return left if left > 0 else min(1.0, every / 2)
 
     def step_down(self, why: str) -> None:
         """Stop leading at once."""
-        held, self._held = self._held, None
+        held = self._held
+        self._held = None
         if held is not None:
             log.warning("no longer leading: %s", why, extra={"term": held.term})
 
@@ -94,7 +96,8 @@ class Leadership:
         """Release the lease, so that another scheduler leads at once, and never acquire it again."""
         with self._lock:
             self._closed = True
-            held, self._held = self._held, None
+            held = self._held
+            self._held = None
             if held is None:
                 return
             try:

@@ -22,7 +22,8 @@ class LeaderSign:
     """A consumer that exists while this process leads."""
 
     def __init__(self, control: Control, term: Callable[[], int | None]) -> None:
-        self._control, self._term = control, term
+        self._control = control
+        self._term = term
         self._subscription: Subscription | None = None
 
     def update(self) -> float:
@@ -41,6 +42,7 @@ class LeaderSign:
 
     def close(self) -> None:
         """End the consumer."""
-        subscription, self._subscription = self._subscription, None
+        subscription = self._subscription
+        self._subscription = None
         if subscription is not None:
             subscription.close()

@@ -82,7 +82,8 @@ class Autoscaler:
         return changed
 
     def _rescale(self, processor: Processor, scale: Scale, load: Load, now: float) -> int:
-        key, needed = _key(processor), self._policies.call(scale.policy, load)
+        key = _key(processor)
+        needed = self._policies.call(scale.policy, load)
         if needed is None:
             return 0
         concurrency, self._memory[key] = autoscale(

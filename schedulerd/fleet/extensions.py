@@ -44,7 +44,8 @@ class Extensions:
     """The extensions of one kind that processors use. One thread calls them; any may read `faults`."""
 
     def __init__(self, kind: Kind, clock: Clock) -> None:
-        self._kind, self._clock = kind, clock
+        self._kind = kind
+        self._clock = clock
         self._processes: dict[str, ExtensionProcess] = {}
         self._failures: dict[Key, _Failure] = {}
         self._used: Mapping[Key, str] = {}
@@ -130,7 +131,8 @@ class ExtensionReporter:
     def __init__(self, control: Control, term: int) -> None:
         self.strategies = Extensions(STRATEGY, control.clock)
         self.policies = Extensions(POLICY, control.clock)
-        self._control, self._term = control, term
+        self._control = control
+        self._term = term
         self._installed: dict[str, tuple[str, ...]] = {}
         self._searched_at = self._read_at = -inf
         self._folders: dict[str, int] = {}
@@ -157,7 +159,8 @@ class ExtensionReporter:
         folders = _folders_of_packages()
         if folders == self._folders and now < self._read_at + REREAD_AFTER:
             return
-        self._folders, self._read_at = folders, now
+        self._folders = folders
+        self._read_at = now
         self._installed = {
             kind.name: tuple(entry_points.installed(kind.group)) for kind in (STRATEGY, POLICY)
         }

@@ -77,7 +77,8 @@ class CutOffAgents:
 
     def plan(self, fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
         """Return the plan for a fleet; it moves work away from these agents and unhealthy ones where others have room."""
-        names, now = stalled_agents(fleet), self._control.clock.monotonic()
+        names = stalled_agents(fleet)
+        now = self._control.clock.monotonic()
         with within(0.0):
             if names and obstacles.broker(self._control):
                 names = set()  # no agent would do better

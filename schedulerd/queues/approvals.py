@@ -18,7 +18,8 @@ class DecidedCalls:
     """Makes no query while no network has an approval."""
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
-        self._control, self._flow_cache = control, flow_cache
+        self._control = control
+        self._flow_cache = flow_cache
         self._revision: int | None = None
         self._sockets: list[str] = []
         self._forget_at = control.clock.monotonic() + FORGET_INTERVAL
@@ -40,7 +41,8 @@ class DecidedCalls:
 
     def seconds_left(self) -> float:
         """Return the seconds until the next timeout of an approval; infinity if there is none."""
-        sockets, now = self._approval_sockets(), self._control.clock.now()
+        sockets = self._approval_sockets()
+        now = self._control.clock.now()
         totals = self._control.store.traffic.waits.totals(sockets, ()) if sockets else []
         waits = ((total.due_at - now).total_seconds() for total in totals if total.due_at)
         return max(0.0, min(waits, default=inf))

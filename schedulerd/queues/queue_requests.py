@@ -55,7 +55,8 @@ class QueueRequests:
         Raises:
             Conflict: another leader follows that of `term`.
         """
-        requests, now = self._control.store.requests, self._control.clock.now()
+        requests = self._control.store.requests
+        now = self._control.clock.now()
         if self._is_new:
             for request in requests.list_unanswered(now):
                 self._submit(self._resume, request)
@@ -121,7 +122,9 @@ class QueueRequests:
     def _act(self, request: QueueRequest) -> QueueAnswer:
         match request.act:
             case QueueAction.PEEK:
-                queue, limit, offset = request.queues[0], request.limit, request.offset
+                queue = request.queues[0]
+                limit = request.limit
+                offset = request.offset
                 found = backlog.peek(self._control, queue, limit=limit, offset=offset)
                 return QueueAnswer(messages=tuple(_fitting_messages(found)))
             case QueueAction.LOCATE:
@@ -138,7 +141,8 @@ class QueueRequests:
 
     def _change(self, request: QueueRequest) -> int:
         """Change queues, and return the number of messages or queues that were moved or removed."""
-        control, (queue, *others) = self._control, request.queues
+        control = self._control
+        (queue, *others) = request.queues
         match request.act:
             case QueueAction.PURGE:
                 return backlog.delete(control, queue)

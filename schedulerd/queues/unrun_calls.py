@@ -60,13 +60,15 @@ class UnrunCalls:
     """The queues that were read in one term."""
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
-        self._control, self._flow_cache = control, flow_cache
+        self._control = control
+        self._flow_cache = flow_cache
         self._watched: dict[str, _Watched] = {}
         self._undisturbed_at = -inf
         self._orphans: set[str] = set()
         self._expiries: dict[str, tuple[int, datetime]] = {}
         """The length of each queue that `_expire` has read, and when its next message expires."""
-        self._revision, self._search_at = -1, -inf
+        self._revision = -1
+        self._search_at = -inf
         self._joins_revision = -1
         self._joins: list[tuple[float, Socket]] = []
         """The sockets whose joins have a timeout, and when their values are read next."""
@@ -75,7 +77,8 @@ class UnrunCalls:
 
     def run(self) -> int:
         """End the calls in queues that have changed; return the number of queues that were read."""
-        control, model = self._control, self._flow_cache.fresh()
+        control = self._control
+        model = self._flow_cache.fresh()
         self._end_cancelled(model)
         self._end_overdue_values(model)
         self._expire(model)
@@ -112,15 +115,18 @@ class UnrunCalls:
                 watched.due = now
             elif (counts[name], change) != (watched.count, watched.change):
                 watched.due = min(watched.due, now + COMMAND_PAUSE)
-            watched.count, watched.change = counts[name], change
+            watched.count = counts[name]
+            watched.change = change
 
     def _end_cancelled(self, model: CachedFlows) -> None:
         """After cancellations, end those calls whose processor receives no messages now."""
-        control, now = self._control, self._control.clock.monotonic()
+        control = self._control
+        now = self._control.clock.monotonic()
         if model.revision != self._revision:  # each cancellation changes it
             position = control.store.traffic.cancels.last_cancellation()
             if position > self._cancellation:
-                self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
+                self._cancellation = position
+                self._cancelled_at = now + CANCELLED_AFTER
         if now < self._cancelled_at:
             return
         for queue in queues.count_waiting(control, self._unserved(model, model.consumers)):
@@ -136,7 +142,8 @@ class UnrunCalls:
             self._joins_revision = model.revision
             self._joins = [(-inf, socket) for socket in model.sockets if socket.spec.join.timeout]
         for index, (due, socket) in enumerate(self._joins):
-            end, left = monotonic() + _TIMEOUTS_SHARE, 0.0
+            end = monotonic() + _TIMEOUTS_SHARE
+            left = 0.0
             if due > monotonic():
                 continue
             while not left and monotonic() < end:
@@ -158,11 +165,13 @@ class UnrunCalls:
 
     def _expire(self, model: CachedFlows) -> None:
         """End the first messages with `expires` in queues from which no worker takes them."""
-        control, now = self._control, self._control.clock.now()
+        control = self._control
+        now = self._control.clock.now()
         names = model.consumers.keys() & model.expiring
         depths = control.broker.depth(names) if names else {}
         filled = [name for name, depth in depths.items() if depth.ready]
-        before, self._expiries = self._expiries, {}
+        before = self._expiries
+        self._expiries = {}
         for name in self._unserved(model, filled):
             count, due = before.get(name, (0, now))
             if count != depths[name].ready or due <= now:
@@ -175,7 +184,8 @@ class UnrunCalls:
 
     def _find_orphans(self, model: CachedFlows) -> set[str]:
         """Return the queues without a consumer that may contain messages."""
-        control, now = self._control, self._control.clock.monotonic()
+        control = self._control
+        now = self._control.clock.monotonic()
         is_changed = model.revision != self._revision
         if is_changed or now >= self._search_at:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
@@ -187,7 +197,8 @@ class UnrunCalls:
         return self._orphans
 
     def _read(self, name: str, watched: _Watched) -> None:
-        began, is_dead = self._control.clock.monotonic(), name.endswith(DEAD)
+        began = self._control.clock.monotonic()
+        is_dead = name.endswith(DEAD)
         seen: list[str] = []
         end = unrun_calls.end_expired if is_dead else unrun_calls.end_orphaned
         end(self._control, QueueName(name), self._pages(name, watched.seen, seen))

@@ -199,7 +199,10 @@ class Cron:
             if owner is not None and socket_state.should_run(owner, socket.name):
                 served.add(name)
         active = {name: known[name] for name in served if not known[name].schedule.paused}
-        self._known, self._active, self._sockets, self._served = known, active, sockets, served
+        self._known = known
+        self._active = active
+        self._sockets = sockets
+        self._served = served
         self._runs = {
             name: run for name, run in self._runs.items() if _is_exclusive(sockets.get(name))
         }
@@ -212,7 +215,8 @@ class Cron:
     def _drop_paused(self) -> None:
         """Skip what waited when its schedule was paused or removed; a later backfill still runs."""
         for name in self._waiting.keys() & self._sockets.keys():
-            socket, fires = self._sockets[name], self._waiting[name]
+            socket = self._sockets[name]
+            fires = self._waiting[name]
             schedule = socket.spec.schedule
             if schedule is not None and not schedule.paused:
                 continue

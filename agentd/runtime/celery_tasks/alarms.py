@@ -14,12 +14,14 @@ class Alarms:
 
     def __init__(self) -> None:
         self._set: dict[object, tuple[float, contextvars.Context, Callable[[], None]]] = {}
-        self._changed, self._next = threading.Event(), float("inf")
+        self._changed = threading.Event()
+        self._next = float("inf")
         self._start = threading.Lock()
 
     def set(self, seconds: float, function: Callable[[], None]) -> object:
         """Run a function after some time, in a new thread with the present context; return a key for `cancel`."""
-        key, due = object(), monotonic() + seconds
+        key = object()
+        due = monotonic() + seconds
         self._set[key] = due, contextvars.copy_context(), function
         if due < self._next:
             if self._start.acquire(blocking=False):
@@ -35,7 +37,8 @@ class Alarms:
         while True:
             self._next = float("inf")
             self._changed.clear()
-            now, later = monotonic(), []
+            now = monotonic()
+            later = []
             for key, (due, context, function) in self._set.copy().items():
                 if due > now:
                     later.append(due)

@@ -43,7 +43,8 @@ class Application:
 
     def __init__(self, setup: dict[str, Any], *, is_shared: bool) -> None:
         place = setup["place"]
-        self.prefix, self.frame_cap = place["prefix"], int(setup.get("frame_cap") or 0)
+        self.prefix = place["prefix"]
+        self.frame_cap = int(setup.get("frame_cap") or 0)
         self.may_exit = bool(setup.get("is_executor"))
         """Whether a hard time limit may end the process; not in a local run."""
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
@@ -73,12 +74,14 @@ class Application:
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.
-        app, hostname = self.app, self._worker.hostname
+        app = self.app
+        hostname = self._worker.hostname
         task.__trace__ = trace.build_tracer(name, task, app.loader, hostname, app=app)
 
     def _raise_time_limit(self, _number: int, _frame: Any) -> None:
         if self._only and self._only.error:
-            error, self._only.error = self._only.error, None
+            error = self._only.error
+            self._only.error = None
             greenlets.raise_in_task(error)
 
     def task(self, name: str) -> CeleryTask:
@@ -93,7 +96,8 @@ class Application:
         Raises:
             RuntimeError: there is none.
         """
-        run, only = _current.get(), self._only
+        run = _current.get()
+        only = self._only
         if run is None and only is not None and may_act_for_running_call():
             run = only
         if run is None or run.has_ended or os.getpid() != self._pid:
@@ -124,7 +128,8 @@ class Application:
         try:
             return run.run(self._receive(run, request))
         finally:
-            run.has_ended, Application._only = True, None
+            run.has_ended = True
+            Application._only = None
             _current.reset(token)
             if self.may_exit and self._lifetime.ends_with(request["task"]):
                 call.setdefault("report", {})["is_last"] = True
@@ -152,7 +157,9 @@ class CeleryTask(Task):
 
     def __init__(self, application: Application, task: Any) -> None:
         super().__init__(task.run if task else lambda **_: None)
-        self._application, self.offers, self.is_async = application, (), False
+        self._application = application
+        self.offers = ()
+        self.is_async = False
         parameters = parameters_of(self.function)
         self.arguments = [describe(position, item) for position, item in enumerate(parameters)]
         if task is None:  # by this, senders know which application a network runs

@@ -45,7 +45,9 @@ class StoredByTask:
     """The tasks in the body of a failed chord. Celery revokes them: that is needless, and accounts forbid it."""
 
     def __init__(self, call: dict[str, Any], task_id: str, flush: Callable[[], None]) -> None:
-        self.call, self.task_id, self.flush = call, task_id, flush
+        self.call = call
+        self.task_id = task_id
+        self.flush = flush
 
     def end(self) -> list[Entry]:
         """Return the entries for the outcome; from now on, all states are among them."""
@@ -77,7 +79,8 @@ class ExecutorBackend(RecordBackend):
 
     def __init__(self, app: Any, run: Callable[[], StoredByTask]) -> None:
         super().__init__(app)
-        self._run, self._is_extended = run, app.conf.result_extended
+        self._run = run
+        self._is_extended = app.conf.result_extended
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return outcomes and entries, after sending the tasks that the caller may wait for."""
@@ -96,7 +99,8 @@ class ExecutorBackend(RecordBackend):
 
     def _get_task_meta_for(self, task_id: str) -> Meta:
         """Return a state; handlers such as `on_failure` see that of their task before it is committed."""
-        run, call_id = self._run(), call_id_of(task_id)
+        run = self._run()
+        call_id = call_id_of(task_id)
         entries = [entry for entry in run.entries or () if entry.id == call_id]
         kind, body = run.result if run.result and task_id == run.task_id else ("", b"")
         if not (entries or kind):
@@ -114,7 +118,8 @@ class ExecutorBackend(RecordBackend):
     ) -> None:  # fmt: skip
         run = self._run()
         if state == states.SUCCESS and task_id == run.task_id and run.entries is not None:
-            body, call_id = self.encode(result), run.call["id"]
+            body = self.encode(result)
+            call_id = run.call["id"]
             run.result = self.content_type, body.encode() if isinstance(body, str) else body
             if call_id == call_id_of(task_id):  # else readers do not find this call
                 if self._is_extended or getattr(request, "children", None):
@@ -143,7 +148,8 @@ class ExecutorBackend(RecordBackend):
         """Add a part and the body of its chord to the outcome of the call."""
         if not (request.group and request.id):
             return
-        chord, index = chord_id(request.group), request.group_index
+        chord = chord_id(request.group)
+        index = request.group_index
         place = "last" if index is None else f"{index:012}"
         value = request.id, self.encode_result(result, state)
         part = self.entry(f"{chord}/part/{place}/{call_id_of(request.id)}", state, value, -1)
@@ -180,7 +186,8 @@ class ExecutorBackend(RecordBackend):
 
     def _fail_body(self, body: Any, failure: ChordError, origin: Any, members: set[str]) -> None:
         """Fail the body of a chord, and the outer chord of which it is a part: Celery would leave that waiting."""
-        run, errbacks = self._run(), body.options.get("link_error") or []
+        run = self._run()
+        errbacks = body.options.get("link_error") or []
         if isinstance(body, group):
             run.unsent = [member.id for member in body.freeze().results]
         # Celery links the errbacks of a chord to the chords in its header too; they are called once.

@@ -57,7 +57,9 @@ class Outbox:
     _size = 0
 
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
-        self.call, self._request, self.prefix = call, request, prefix
+        self.call = call
+        self._request = request
+        self.prefix = prefix
         self._waiting: list[_Item] = []
         self._flushed: set[str] = set()
         """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
@@ -70,7 +72,8 @@ class Outbox:
     def add(self, message: TaskMessage | Enqueued) -> None:
         """Collect a task, and raise what its sender should see."""
         message.delay()
-        body, request = encode(message.value).encode(), self._request
+        body = encode(message.value).encode()
+        request = self._request
         is_later = message.value.get(CELERY, {}).get("retries", 0) > request["retries"]
         with self._lock:
             if not self.is_immediate:
@@ -138,7 +141,8 @@ class Outbox:
 
         Celery would swallow that error in a canvas. There the refusal fails the call, which can be retried.
         """
-        socket, own = self.prefix + message.socket, self.call["context"]["socket"]
+        socket = self.prefix + message.socket
+        own = self.call["context"]["socket"]
         if socket in self._reachable or socket.partition(".")[0] == own.partition(".")[0]:
             return
         refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
@@ -179,7 +183,8 @@ class Outbox:
         with self._lock:
             if self._waiting:
                 self._cancel_alarm()
-                waiting, self._waiting = self._waiting, []
+                waiting = self._waiting
+                self._waiting = []
                 report["sends"] = [
                     self._send(
                         sent, write_json(sent.value, self.call) if len(body) > LARGE else body
@@ -192,7 +197,8 @@ class Outbox:
 
     def _send(self, message: TaskMessage | Enqueued, body: bytes) -> tuple[Any, ...]:
         """Return the fields of the worker's `Send`."""
-        socket, task_id = self.prefix + message.socket, message.task_id
+        socket = self.prefix + message.socket
+        task_id = message.task_id
         fields = socket, "", message.delay(), body.decode(), message.priority, 0.0, task_id
         is_of_django = CELERY not in message.value
         return (*fields, task_id in self._flushed, (), is_of_django)

@@ -62,11 +62,13 @@ def _join_chord(self: Any, chord: str) -> None:
 def _report_failure(self: Any, call: Any, arguments: Any, kind: str, message: str) -> None:
     """Do what Celery's main process does for a task that was revoked, or whose process has died."""
     context = Context(request_of(arguments, call, b"", self.app))
-    task, error = self.app.tasks.get(context.task, self), exception_of(kind, message)
+    task = self.app.tasks.get(context.task, self)
+    error = exception_of(kind, message)
     options = {"request": context, "store_result": stores_errors(task, context)}
     if isinstance(error, TaskRevokedError):
         task.backend.mark_as_revoked(context.id, str(error), **options)
-        is_expired, is_terminated = kind == "expired", call["has_started"]
+        is_expired = kind == "expired"
+        is_terminated = call["has_started"]
         signals.task_revoked.send(
             task, request=context, terminated=is_terminated, signum=None, expired=is_expired
         )

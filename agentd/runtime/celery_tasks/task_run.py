@@ -57,7 +57,9 @@ class TaskRun:
     has_ended = False
 
     def __init__(self, owner: Owner, call: dict[str, Any], request: dict[str, Any]) -> None:
-        self._owner, self._call, self._request = owner, call, request
+        self._owner = owner
+        self._call = call
+        self._request = request
         self.outbox = call["outbox"] = Outbox(call, request, owner.prefix)
         self.outbox.is_immediate = request["task"] == beat.TASK
         self.stored = StoredByTask(call, request["id"], self.outbox.flush)
@@ -72,7 +74,8 @@ class TaskRun:
         if request["expires"] and self._has_expired():
             self._expire(task)
         hard, soft = request["timelimit"] or (None, None)
-        hard, soft = hard or task.time_limit, soft or task.soft_time_limit
+        hard = hard or task.time_limit
+        soft = soft or task.soft_time_limit
         arguments = request["id"], request["args"], request["kwargs"], request
         try:
             if hard or soft:
@@ -106,7 +109,8 @@ class TaskRun:
         """Add the sends to the report of the call, and return its result."""
         report = self._call.setdefault("report", {})
         report.update(self.outbox.close())
-        limit, has_backend = self._owner.frame_cap, self._owner.has_backend
+        limit = self._owner.frame_cap
+        has_backend = self._owner.has_backend
         try:
             return outcome_of(self.stored, value, state, limit, has_backend=has_backend)
         except Fault:  # the call fails after all, and its retry continues the canvas
@@ -128,7 +132,8 @@ class TaskRun:
         self._raise(attempts.Retry(), getattr(info, "traceback", ""))
 
     def _has_expired(self) -> bool:
-        expires, due = self._request["expires"], self._call["context"]["due"]
+        expires = self._request["expires"]
+        due = self._call["context"]["due"]
         if isinstance(expires, str):
             return bool(time_of(expires, self._owner.app) < self._owner.app.now())
         if not due:  # seconds count from the due time of a schedule
@@ -170,7 +175,8 @@ class TaskRun:
         finally:
             try:
                 with self._lock:
-                    self._thread, self.error = 0, None
+                    self._thread = 0
+                    self.error = None
             finally:  # the soft limit can still be raised above
                 reported.time_limit = 0.0
                 for cancel in cancellations:
@@ -206,7 +212,9 @@ class TaskRun:
         with self._lock:
             if not self._thread or self.has_ended:
                 return
-            call, wire, error = self._call, self._call["wire"], TimeLimitExceeded(limit)
+            call = self._call
+            wire = self._call["wire"]
+            error = TimeLimitExceeded(limit)
             failure = {**failure_of(error), "traceback": stack_of(frame_of(self._thread))}
             failure.update(message=f"it ran longer than {limit:g} s", exits=not wire.has_reader)
             try:

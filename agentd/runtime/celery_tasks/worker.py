@@ -31,11 +31,13 @@ class Worker:
         self.app, self.controller = app, self
         self.hostname = f"{processor}@{socket.gethostname()}"
         if calls > 1:
-            self.pool_cls, self.concurrency = "threads", calls
+            self.pool_cls = "threads"
+            self.concurrency = calls
 
     def start(self, *, is_shared: bool) -> None:
         """Send the signals in the order of Celery's worker; a process that `is_shared` with a test keeps its logging."""
-        app, name = self.app, self.hostname
+        app = self.app
+        name = self.hostname
         trace.setup_worker_optimizations(app, name)
         signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
         signals.worker_init.send(sender=self)

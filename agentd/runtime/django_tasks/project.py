@@ -52,7 +52,8 @@ class DjangoTask(Task):
 
     def __init__(self, task: Any, worker: str) -> None:
         super().__init__(task.func if task else lambda **_: None)
-        self._worker, self.offers = worker, ()
+        self._worker = worker
+        self.offers = ()
         if task:
             self.arguments = [describe(*item) for item in enumerate(results.parameters_of(task))]
 
@@ -65,7 +66,8 @@ class DjangoTask(Task):
 
     def _result(self, call: dict[str, Any], body: bytes) -> Any:
         attempts = [Attempt(self._worker)] * MAKE["context"](call).attempt
-        now, value = timezone.now().isoformat(), read_input(call, body)
+        now = timezone.now().isoformat()
+        value = read_input(call, body)
         state = TaskState(call["task"], value, "RUNNING", started_at=now, attempts=attempts)
         try:
             return results.result_of(call["id"], state, call)

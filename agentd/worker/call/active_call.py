@@ -156,12 +156,15 @@ class ActiveCall(Struct):
     def start(self, now: float, at: datetime) -> None:
         """Move it to RUNNING; `now` is in monotonic seconds."""
         self.move(_RUNNING)
-        self.started, self.started_at = now, at
+        self.started = now
+        self.started_at = at
 
     def reset(self) -> None:
         """Move a running call back to READY, to run the same attempt again: another call ended its executor."""
         self.move(CallState.READY)
-        self.outputs, self.yielded, self.transcript = None, 0, None
+        self.outputs = None
+        self.yielded = 0
+        self.transcript = None
         for call in self.members or [self]:
             call.drop_sends("its executor ended, and the attempt started again")
         if self.stream:
@@ -199,7 +202,8 @@ class ActiveCall(Struct):
     @property
     def needs_values(self) -> bool:
         """Whether stored values must be fetched before its start; not if it only passes them on."""
-        spec, kind = self.route.socket.spec, self.route.processor.spec.type
+        spec = self.route.socket.spec
+        kind = self.route.processor.spec.type
         passes = kind in CANVASES or (kind is ProcessorType.GATE and not spec.task)
         is_read = bool(spec.schemas) or not passes
         if self.fetched is not None or not is_read or self.input.content_type == BYTES:
@@ -215,7 +219,8 @@ class ActiveCall(Struct):
 
     def input_parts(self) -> list[Value]:
         """Return the values of its `parts`, or else its whole input."""
-        body, ends = self.input.body, accumulate(size for _, _, size in self.parts)
+        body = self.input.body
+        ends = accumulate(size for _, _, size in self.parts)
         found = zip(self.parts, ends, strict=True)
         return [Value(body[end - size : end], kind) for (_, kind, size), end in found] or [
             self.input
@@ -300,10 +305,12 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     if route.priority and not message.priority:
         message = structs.replace(message, priority=route.priority)
     item = ActiveCall([delivery.tag], message, route, received_at, input=message)
-    item.redelivered, item.version = delivery.redelivered, route.processor.network_version
+    item.redelivered = delivery.redelivered
+    item.version = route.processor.network_version
     item.suspect = delivery.deliveries > DOUBTED_AFTER
     if route.socket.spec.stream and not message.canvas:  # a step has one result: the list of values
         item.stream = Stream()
     if message.content_type == ARGUMENTS:
-        item.input, item.named = Value(message.body), True
+        item.input = Value(message.body)
+        item.named = True
     return item

@@ -33,7 +33,8 @@ _MAX_VALUE = MAX_SENT // 2
 
 def held_approval(call: ActiveCall) -> HeldCall:
     """Return a call as it waits for its decision."""
-    route, seconds = call.route, _timeout(call)
+    route = call.route
+    seconds = _timeout(call)
     ends = [
         call.received_at + timedelta(seconds=seconds) if seconds else None,
         call.message.expires,
@@ -51,8 +52,10 @@ def _timeout(call: ActiveCall) -> float:
 
 def request_of(call: ActiveCall, held: HeldCall) -> ApprovalRequest:
     """Return what is stored and sent if the call has no decision yet; each has a new link."""
-    route, message = call.route, call.message
-    address, token = route.socket.spec.link.rstrip("/"), new_link_token(message.id)
+    route = call.route
+    message = call.message
+    address = route.socket.spec.link.rstrip("/")
+    token = new_link_token(message.id)
     extra = {**message.extra, LINK_HEADER: link_digest(token) if address else ""}
     document = {
         "id": message.id,

@@ -46,7 +46,8 @@ class BuiltinProcessors:
 
     def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
         """Return the outcome of a call that needs no executor, or how it waits for a person; else None."""
-        spec, type_ = item.route.socket.spec, item.route.processor.spec.type
+        spec = item.route.socket.spec
+        type_ = item.route.processor.spec.type
         if spec.schemas and (violations := _violations(item, arguments)):
             return self._outcome(failure=input_checks.schema_failure(violations))
         if type_ is ProcessorType.APPROVAL:
@@ -148,7 +149,8 @@ def overrides(spec: ProcessorSpec, sockets: Sequence[Socket]) -> dict[str, str]:
     cls = spec.source.module.partition(":")[2]
     found = {}
     for socket in sockets:
-        name, inline = emitter(socket), socket.spec.inline
+        name = emitter(socket)
+        inline = socket.spec.inline
         if inline is None:
             found[name] = _OBJECT.format(function=name, cls=cls, name=socket.spec.task)
         elif inline.kind is InlineKind.URL:

@@ -158,7 +158,8 @@ def reject(
 def _track_keyed(finished: Finished, message: Message) -> Finished:
     """Record a call with a key whatever `track` says: repeats are recognised by it."""
     if message.keyed and not finished.record:
-        finished.record, finished.result = True, None
+        finished.record = True
+        finished.result = None
         finished.call = structs.replace(finished.call, output="", size=0)
     return finished
 
@@ -218,7 +219,8 @@ def _alone(route: CallRoute) -> CallRoute:
 
 
 def _step(finished: Finished, message: Message, given: Value | None) -> Finished:
-    finished.pointer, finished.record = message.canvas, True
+    finished.pointer = message.canvas
+    finished.record = True
     pointer = read_pointer(message.canvas)
     if pointer and pointer.keep:
         finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
@@ -245,7 +247,8 @@ def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:
     free = [name for name in names if name not in values]
     if free and not given.args:
         values[free[0]] = given.input
-    item.input, item.named = Value(msgspec.json.encode(values)), True
+    item.input = Value(msgspec.json.encode(values))
+    item.named = True
 
 
 def bound_input(item: ActiveCall, arguments: Sequence[Argument]) -> Value:

@@ -33,10 +33,12 @@ def must_run_again(item: ActiveCall, outcome: CallEnd) -> bool:
 
 def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -> None:
     """Add what Celery has stored; if the call has failed without Celery, add the call that lets it react."""
-    route, call = item.route, finished.call
+    route = item.route
+    call = finished.call
     if not route.processor.spec.source.celery:
         return
-    socket, has_ended = socket_name(route.processor.name, OTHER_TASKS), call.status in TERMINAL
+    socket = socket_name(route.processor.name, OTHER_TASKS)
+    has_ended = call.status in TERMINAL
     send = partial(_own_call, item, call, socket) if socket in route.queues else None
     if outcome and outcome.failure is outcome.reported_failure:
         if has_ended or outcome.retry:  # else the recipe retries what Celery regards as the end
@@ -51,7 +53,8 @@ def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -
 
 def _failure_arguments(item: ActiveCall, call: Call) -> dict[str, object] | None:
     """Return those of `FAILURE_TASK`; None unless Celery has sent the call."""
-    failure, body = call.failure, item.message.body
+    failure = call.failure
+    body = item.message.body
     is_task = f'"{CELERY}"'.encode() in body and not body.startswith(_OWN_TASKS)
     if not (failure and is_task) or failure.type == "malformed":
         return None
@@ -68,7 +71,8 @@ def _own_call(
     item: ActiveCall, sender: Call, socket: str, task: str, arguments: dict[str, object]
 ) -> tuple[Call, Outgoing]:
     """Return a call of one of the tasks that each executor adds to its application."""
-    route, at = item.route, sender.finished_at or item.received_at
+    route = item.route
+    at = sender.finished_at or item.received_at
     body = msgspec.json.encode({CELERY: {"task": task}, **arguments}).decode(errors="replace")
     send = Send(socket, "", 0.0, body, task_id=f"{sender.id}/{at}/{arguments.get('chord')}")
     return sent_calls(item.message, (send,), route.network, route.queues, at)[0]

@@ -33,7 +33,8 @@ class EmittedEvents(msgspec.Struct):
 
     def give(self) -> list[Event]:
         """Remove and return the events; the last one counts those dropped."""
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         if self._dropped:
             last = held[-1]
             note = f'{last.note[:-1]},"dropped":{self._dropped}}}'

@@ -40,6 +40,7 @@ def is_covered(kind: str, classes: Sequence[str], names: Sequence[str]) -> bool:
     """
     known = {kind}
     for full_name in classes:
-        package, name = full_name.partition(".")[0], full_name.rpartition(".")[2]
+        package = full_name.partition(".")[0]
+        name = full_name.rpartition(".")[2]
         known |= {full_name, name, f"{package}.{name}"}
     return any(name in known or _ALIASES.get(name) in known for name in names)

@@ -97,15 +97,18 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
             f"the message does not descend from {gathers}, which this plug gathers"
             " (only values that it yields do)"
         )
-    argument, message = _argument(item), item.message
-    rule, needed = item.route.socket.spec.join, item.route.waits or needs(arguments)
+    argument = _argument(item)
+    message = item.message
+    rule = item.route.socket.spec.join
+    needed = item.route.waits or needs(arguments)
     if rule.field and not argument:
         argument = answered_argument(needed, item.route.plugged, item.route.linked)
     needed = needed or (argument,)
     together = tuple(message.together.split(",")) if message.together else ()
     _check_names(item, together or (argument,), arguments)
     is_whole = set(needed) <= set(together)
-    key, field = message.run_id if rule.by_run or is_whole else "", ""
+    key = message.run_id if rule.by_run or is_whole else ""
+    field = ""
     if rule.field and not is_whole:
         field = join_field(rule.field, message, argument)
         key = field_key(field)
@@ -207,7 +210,8 @@ def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
 
 def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
     """Yield the other messages whose senders wait; of other runs only if a field has matched them."""
-    mine, is_matched = item.message, item.route.socket.spec.join.field
+    mine = item.message
+    is_matched = item.route.socket.spec.join.field
     for message in (slot.message for slot in slots):
         is_related = is_matched or message.run_id == mine.run_id
         if message.reply_to and message.id != mine.id and is_related:
@@ -240,7 +244,8 @@ def _collected_arrival(
     item: ActiveCall, collector: Collector, tickets: Tickets, arguments: Sequence[Argument]
 ) -> Arrival:
     """Return the arrival of a value with a ticket; a gather has `needs` only if its list is joined."""
-    route, message = item.route, item.message
+    route = item.route
+    message = item.message
     argument = _argument(item) if route.inbound or message.content_type != ABSENT else ""
     needed = route.waits or needs(arguments)
     if argument:

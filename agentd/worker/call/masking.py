@@ -76,7 +76,8 @@ class Mask:
         begin = self._begin_of_value(text, 0)
         if begin == len(text):
             return self._hide_values(text), ""
-        parts, end = [], 0
+        parts = []
+        end = 0
         for match in self._pattern.finditer(text):
             if match.start() >= begin:
                 break
@@ -101,7 +102,9 @@ class MaskedStream:
     """Masks values that arrive in several pieces, too: it holds back what may begin a value."""
 
     def __init__(self, mask: Mask, *, is_cut: bool = False) -> None:
-        self._mask, self._line, self._rest = mask, "", ""
+        self._mask = mask
+        self._line = ""
+        self._rest = ""
         self._link = ""
         """The end of the text so far, if it may begin a link."""
         self._is_cut = is_cut
@@ -110,7 +113,8 @@ class MaskedStream:
     def feed(self, text: str) -> str:
         """Add text; return what can be shown now. It ends with a whole line if `text` does."""
         if text and self._is_cut:
-            text, self._is_cut = self._mask.hide_end_of_value(text), False
+            text = self._mask.hide_end_of_value(text)
+            self._is_cut = False
         text = self._link + text
         start = start_of_cut_link(text)
         self._link = text[start:]
@@ -118,7 +122,8 @@ class MaskedStream:
 
     def _take(self, text: str) -> str:
         shown, self._rest = self._mask.split(self._rest + hide_links(text, MASK))
-        shown, self._line = self._line + shown, ""
+        shown = self._line + shown
+        self._line = ""
         if self._rest or self._link:
             shown, newline, self._line = shown.rpartition("\n")
             shown += newline
@@ -126,10 +131,13 @@ class MaskedStream:
 
     def finish(self, *, is_cut: bool = False) -> str:
         """Return the text that was held back, at the end of the stream; `is_cut` if more text is missing."""
-        link, self._link = self._link, ""
+        link = self._link
+        self._link = ""
         shown = self._take(link)
         rest = MASK if is_cut and self._rest else self._mask.hide_whole(self._rest)
-        line, self._line, self._rest = self._line, "", ""
+        line = self._line
+        self._line = ""
+        self._rest = ""
         return shown + _hide_url_passwords(line + rest)
 
 

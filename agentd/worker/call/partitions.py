@@ -22,7 +22,8 @@ from flowctl.model.states import CallStatus
 
 def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     """Return what is stored for a call; `arguments` are those of its task."""
-    route, spec = call.route, call.route.socket.spec
+    route = call.route
+    spec = call.route.socket.spec
     message = _with_ttl(call)
     given = call.whole_input()
     fields = {
@@ -31,12 +32,17 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     }
     limited = fields[spec.limit.by] if spec.limit else ""
     fair = fields[spec.fair.by] if spec.fair else limited
-    reason, partition, due_at = HoldReason.FAIR, fair, None
+    reason = HoldReason.FAIR
+    partition = fair
+    due_at = None
     if (debounce := spec.debounce) and _may_be_superseded(call, fields[debounce.by], debounce.by):
-        reason, partition = HoldReason.DEBOUNCE, fields[debounce.by]
+        reason = HoldReason.DEBOUNCE
+        partition = fields[debounce.by]
         due_at = call.received_at + timedelta(seconds=debounce.wait)
     elif spec.limit:
-        reason, partition, due_at = HoldReason.LIMIT, limited, message.expires
+        reason = HoldReason.LIMIT
+        partition = limited
+        due_at = message.expires
     return HeldCall(
         message=message, socket=route.socket.queue, queue=route.queue, reason=reason,
         since=call.received_at, partition=partition, due_at=due_at,
@@ -46,7 +52,9 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
 
 def _with_ttl(call: ActiveCall) -> Message:
     """Return the message of a call, which expires after the `ttl` of its plug; a debounce does not count."""
-    message, plug, debounce = call.message, call.route.inbound, call.route.socket.spec.debounce
+    message = call.message
+    plug = call.route.inbound
+    debounce = call.route.socket.spec.debounce
     if plug is None or not plug.spec.queue.ttl:
         return structs.replace(message, expires=None) if message.reason else message
     seconds = plug.spec.queue.ttl + (debounce.longest if debounce else 0.0)
@@ -68,7 +76,8 @@ def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
 
 def add_place(call: ActiveCall, finished: Finished) -> Finished:
     """Let the commit of a call free its place, or keep it for the retry if its partition has an order."""
-    finished.place, limit = call.place, call.route.socket.spec.limit
+    finished.place = call.place
+    limit = call.route.socket.spec.limit
     if finished.call.status is CallStatus.RETRYING and limit and limit.concurrency == 1:
         sent = finished.outgoing
         finished.retry = next(each for each in sent if each.message.id == call.message.id)

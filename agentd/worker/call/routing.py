@@ -199,7 +199,8 @@ def route_outcome(
         outcome.failure = Failure(type="send", message=error.message)
     else:
         return finished
-    outcome.retry, outcome.is_requeued = None, False
+    outcome.retry = None
+    outcome.is_requeued = False
     finished = _route(route, message, outcome, received_at, jitter)
     _note_dropped(finished, outcome, left=0)
     return finished
@@ -355,9 +356,11 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
     """Return the plugs for the outputs; what no route of a router accepted goes to `unmatched`."""
-    kind, type_ = PlugKind.RESULT, route.processor.spec.type
+    kind = PlugKind.RESULT
+    type_ = route.processor.spec.type
     if type_ is ProcessorType.GATE:
-        kind, outcome.routes = (kind if outcome.routes else PlugKind.REJECT), None
+        kind = kind if outcome.routes else PlugKind.REJECT
+        outcome.routes = None
     elif type_ is ProcessorType.APPROVAL and outcome.failure:
         kind = PlugKind.REJECT
     elif type_ is ProcessorType.ROUTER:

@@ -129,7 +129,8 @@ def next_input(
     attempt: Message, send: Send, network: str, queues: Mapping[str, str]
 ) -> tuple[str, Message]:
     """Return the queue and the message of an attempt that the function has sent; raises NoTarget."""
-    body, priority = send.arguments.encode(), send.priority or attempt.priority
+    body = send.arguments.encode()
+    priority = send.priority or attempt.priority
     return queues[target_of(send, network, queues)], structs.replace(
         attempt, body=body, content_type=ARGUMENTS, argument="", together="", priority=priority
     )

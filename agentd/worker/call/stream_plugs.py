@@ -35,7 +35,8 @@ class StreamPlugs:
             if plug.spec.kind is PlugKind.RESULT
         ]
         self._unpaced = assignment.unpaced
-        self._socket, self._message = route.socket, message
+        self._socket = route.socket
+        self._message = message
         entries = route.tickets(message, joined).entries()
         # The plug that brought the message may have been removed since.
         self._tickets = Tickets.of(assignment.collectors, route.socket.queue, entries)
@@ -64,7 +65,8 @@ class StreamPlugs:
         return self._scatter.end(total)
 
     def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
-        message, socket = self._message, self._socket
+        message = self._message
+        socket = self._socket
         own = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)
         scatters = (own,) if self._has_positions else ()
         # Releases up to 0.5.0 used number 0 for the absence of a failed call.

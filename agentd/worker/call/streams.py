@@ -43,7 +43,8 @@ class Progress(NamedTuple):
         """Return the progress after a value; `contents` has the checksums of stored values."""
         if self.has_diverged:
             return self
-        position, passed = value.position + 1, self.passed
+        position = value.position + 1
+        passed = self.passed
         checksum = _checksum(self.checksum if value.position else b"", value.output, contents)
         if position == passed.checked and checksum != passed.checksum:
             return self._replace(has_diverged=True)
@@ -87,7 +88,8 @@ class Stream:
         """Seconds for which its executor had no credit, except since `_waits_since`."""
         self.moved_at = 0.0
         """When it last yielded a value or got a credit, in monotonic seconds."""
-        self._portions, self._waits_since = 0, 0.0
+        self._portions = 0
+        self._waits_since = 0.0
 
     @property
     def is_waiting(self) -> bool:
@@ -113,7 +115,8 @@ class Stream:
         self.added += 1
         self.moved_at = now
         if ends_portion:
-            self._portions, self._waits_since = self._portions + 1, now
+            self._portions = self._portions + 1
+            self._waits_since = now
         if self.announce and not self.is_announced:
             self.is_announced = True
             self.announce()

@@ -13,7 +13,8 @@ from flowctl.model.networks.flow import Argument
 
 def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRow]:
     """Return the tags of a message and of its input; `arguments` are those of its task, if that is loaded."""
-    message, socket = call.message, call.route.socket
+    message = call.message
+    socket = call.route.socket
     rows = given_rows(message, socket.network, socket.name) if message.tags else []
     if not socket.spec.tags:
         return rows

@@ -28,10 +28,12 @@ class Excerpt:
 
     def take(self, text: str) -> str:
         """Add text; return the part of it that belongs to the beginning."""
-        begin, rest = text[: self._room], text[self._room :]
+        begin = text[: self._room]
+        rest = text[self._room :]
         if rest and "\n" in text:
             cut = begin.rfind("\n") + 1
-            begin, rest = text[:cut], text[cut:]
+            begin = text[:cut]
+            rest = text[cut:]
         self._room = 0 if rest else self._room - len(begin)
         if rest:
             self._end.append(rest)
@@ -63,7 +65,8 @@ class Transcript:
         self._is_cut = False
         """Whether the executor omitted text."""
         self._begin: list[str] = []
-        self._record, self._log = Excerpt(MAX_RECORDED), Excerpt(MAX_LOGGED)
+        self._record = Excerpt(MAX_RECORDED)
+        self._log = Excerpt(MAX_LOGGED)
 
     def take(self, stream: str, text: str) -> list[str]:
         """Add text; return the lines to log now."""

@@ -18,7 +18,8 @@ def commit_sends(
     control: Control, assignment: Assignment, call: ActiveCall | None, sends: Sends
 ) -> list[Outgoing]:
     """Record what a running call, or code outside of all calls, has sent; return the messages from the outbox."""
-    network, now = assignment.processor.network, control.clock.now()
+    network = assignment.processor.network
+    now = control.clock.now()
     parent = call.message if call else None
     sent = sent_calls(parent, sends, network, assignment.queues, now, names=assignment.names)
     if not sent:

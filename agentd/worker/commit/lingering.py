@@ -61,7 +61,8 @@ class SteadyLoad:
 
     def linger(self, now: float) -> float:
         """Return how long an outcome of this moment may wait for others."""
-        previous, self._last_end = self._last_end, now
+        previous = self._last_end
+        self._last_end = now
         if self._group_due is not None:
             if now < self._group_due:
                 return STEADY_LINGER  # the commit is due earlier, with the first outcome
@@ -82,7 +83,8 @@ class SteadyLoad:
 
 def _is_final(commit: Commit) -> bool:
     """Return whether nothing is known to wait for a commit: no sender, no other call, no place in a lane."""
-    item, finished = commit.item, commit.finished
+    item = commit.item
+    finished = commit.finished
     if item.is_awaited or item.stream or item.route.has_lane:
         return False
     return not (finished.outgoing or finished.launch or finished.chord_call)

@@ -140,7 +140,8 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
     is_retry_of_first = call.message.replays and not call.message.parent
     socket: str
     if call.message.id == CallId(run_id) or is_retry_of_first:
-        socket, given = call.route.socket.name, call.whole_input()
+        socket = call.route.socket.name
+        given = call.whole_input()
     else:
         socket, given = _recorded_input(serving.control, call.route.network, run_id)
     if ids_in(body := as_json(given)):
@@ -149,7 +150,8 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
 
 
 def _recorded_input(control: Control, network: str, run_id: str) -> tuple[str, Value]:
-    calls, call_id = control.store.traffic.calls, run_id
+    calls = control.store.traffic.calls
+    call_id = run_id
     # A retry may be a new call in the same run, with an edited input.
     while retries := [call for call in calls.replays([call_id]) if call.run_id == run_id]:
         call_id = retries[-1].id

@@ -87,7 +87,8 @@ class _Taken(NamedTuple):
     def step(self, progress: Progress) -> _Step:
         """Return what follows from the values; the stream is not changed."""
         fresh: list[CallOutput] = []
-        start, sent = progress.passed.count, self.stream.sent
+        start = progress.passed.count
+        sent = self.stream.sent
         for value in self.values:
             is_fresh = value.position >= progress.passed.count
             progress = progress.after(value, self.stream.contents)
@@ -199,7 +200,8 @@ def _make_stream(control: Control, commit: Commit) -> None:
 
 def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None:
     """Complete the outcome of a stream whose values are all committed: with the messages for its gathers."""
-    call, stream = commit.item, commit.item.stream
+    call = commit.item
+    stream = commit.item.stream
     if stream is None or stream.has_ended:
         return
     if stream.progress is None:
@@ -216,7 +218,8 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
         ends = StreamPlugs(assignment, call.route, call.message, call.gathers, now).end(total)
         finished.outgoing += tuple(ends)
         stream.sent += len(ends)  # a run is complete when each output has its call
-    finished.is_reported, stream.has_ended = call.is_recorded, True
+    finished.is_reported = call.is_recorded
+    stream.has_ended = True
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
 
 
@@ -245,7 +248,9 @@ class QueueWatch:
         grant: Callable[[Stream, int], None],
         report: Callable[[list[QueueWait]], None],
     ) -> None:
-        self._control, self._grant, self._report = control, grant, report
+        self._control = control
+        self._grant = grant
+        self._report = report
         self._added: SimpleQueue[Credit] = SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="streams", daemon=True)
         self._starting = threading.Lock()

@@ -27,7 +27,8 @@ class TimerThread:
     """Fires the timers of the queues that this worker consumes; its methods may be called from any thread."""
 
     def __init__(self, control: Control, queues: Callable[[], Collection[str]]) -> None:
-        self._clock, self._queues = control.clock, queues
+        self._clock = control.clock
+        self._queues = queues
         self._dispatcher = Dispatcher(control)
         self._own: list[float] = []
         """A heap of the monotonic times at which timers of this worker are due before the next check."""

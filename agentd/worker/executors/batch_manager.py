@@ -99,7 +99,8 @@ class BatchManager(ExecutorManager):
         if (batch := self._open.get(call.route.socket.name)) is None:
             self._has_refused = not (is_free and super().take(call))
             return not self._has_refused
-        self._has_taken, self._has_refused = True, False
+        self._has_taken = True
+        self._has_refused = False
         return batch.add(call)
 
     def flush(self) -> bool:
@@ -109,7 +110,8 @@ class BatchManager(ExecutorManager):
         if expired := self._expired:
             self._expired = []
             self._worker.returned(expired)
-        has_taken, self._has_taken = self._has_taken, False
+        has_taken = self._has_taken
+        self._has_taken = False
         return super().flush() or has_taken
 
     def supervise(self) -> float:
@@ -234,7 +236,8 @@ class BatchManager(ExecutorManager):
         cancelled = self._end_cancelled(call)
         ends, halves = divide(call, outcome, self._clock)
         if halves and outcome.failure:
-            count, socket = len(call.members), call.route.socket.name
+            count = len(call.members)
+            socket = call.route.socket.name
             log.info("halving a batch of %d calls of %s: %s", count, socket, outcome.failure.type)
         self._halves.extendleft(reversed(halves))
         return cancelled + ends

@@ -42,11 +42,14 @@ def divide(
             middle = (len(left) + 1) // 2
             return [], [half for half in (left[:middle], left[middle:]) if half]
         ends = [structs.replace(outcome, failure=outcome.failure or _UNREADABLE)]
-    ended, share = [], outcome.duration / len(ends)
+    ended = []
+    share = outcome.duration / len(ends)
     for member, end in zip(batch.members, ends, strict=True):
         if member.state not in _OVER:
             member.move(_ENDED)
-            end.started_at, end.duration, end.printed = outcome.started_at, share, outcome.printed
+            end.started_at = outcome.started_at
+            end.duration = share
+            end.printed = outcome.printed
             ended.append((member, end))
     return ended, []
 

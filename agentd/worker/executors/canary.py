@@ -57,7 +57,9 @@ class Canary:
         """Why it cannot run; this does not end."""
         self.interrupt_at = inf
         """After a withdrawal: when its running calls are interrupted."""
-        self._identity, self._clock, self._is_built = identity, clock, False
+        self._identity = identity
+        self._clock = clock
+        self._is_built = False
         self._setup = assignment.of_canary()
         self._progress = 0, clock.monotonic()
         """How many of its calls had ended, and when that changed or there was still room in its line."""
@@ -65,7 +67,8 @@ class Canary:
     def assign(self, assignment: Assignment) -> None:
         """Follow the settings that both sides share."""
         assert assignment.canary is not None
-        before, self._setup = self._setup, assignment.of_canary()
+        before = self._setup
+        self._setup = assignment.of_canary()
         self.line.side, pool = assignment.canary, self.executors.pool
         if needs_new_executors(before, self._setup, self._identity):
             pool.replace_all()
@@ -81,7 +84,8 @@ class Canary:
         """Start when the agent has built it; fail if its line is full, and no call ends for `timeout` seconds."""
         if not self._is_built:
             self._read_build()
-        now, ended = self._clock.monotonic(), self.executors.pace.seen
+        now = self._clock.monotonic()
+        ended = self.executors.pace.seen
         if ended != self._progress[0] or len(self.line.waiting) < MAX_WAITING:
             self._progress = ended, now
         elif now - self._progress[1] > timeout:
@@ -99,7 +103,8 @@ class Canary:
             self._fail(build.error)
             return
         found = {name: getattr(build.environment, name) for name in _ENVIRONMENT}
-        self._identity, self._is_built = msgspec.structs.replace(self._identity, **found), True
+        self._identity = msgspec.structs.replace(self._identity, **found)
+        self._is_built = True
         self._resize()
 
     def _make_executor(self, number: int) -> Executor | None:
@@ -108,7 +113,8 @@ class Canary:
 
     def _on_ready(self, head: dict[str, Any]) -> None:
         self.executors.set_batches(tasks=head.get("tasks") or [])
-        self.line.tasks, self.is_loaded = tasks_of(head, self._setup), True
+        self.line.tasks = tasks_of(head, self._setup)
+        self.is_loaded = True
 
     def _fail(self, reason: str) -> None:
         if not self.failure:

@@ -30,7 +30,8 @@ class MemoryGroup:
         """
         remove_unused(parent)
         (parent / "cgroup.subtree_control").write_text("+memory")
-        self._parent, self._folder = parent, parent / f"{_PREFIX}{pid}"
+        self._parent = parent
+        self._folder = parent / f"{_PREFIX}{pid}"
         self._folder.mkdir()
         settings = {
             "memory.max": limit,

@@ -49,6 +49,7 @@ class EndedCalls:
         """Remove the outcomes and report them, if there are any."""
         if ended := self._ended:
             self.waited = now - (self.due - COLLECT_SECONDS)
-            self._ended, self.due = [], inf
+            self._ended = []
+            self.due = inf
             report(ended)
             self.waited = 0.0

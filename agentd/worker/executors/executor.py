@@ -107,7 +107,8 @@ class Executor(Protocol):
 
 def call_head(call: ActiveCall) -> dict[str, Any]:
     """Return the head of the CALL frame of a call."""
-    message, route = call.message, call.route
+    message = call.message
+    route = call.route
     head = {
         "id": message.id,
         "task": route.socket.spec.task,

@@ -174,7 +174,8 @@ class ExecutorManager:
 
     def supervise(self) -> float:
         """Do the work that cannot wait for the next tick; return when to call this again."""
-        now, due = self._clock.monotonic(), inf
+        now = self._clock.monotonic()
+        due = inf
         if now >= self._ended.due:
             self._report_ended(now)
         for executor in self.pool.busy_executors():
@@ -278,7 +279,8 @@ class ExecutorManager:
 
         calls = [call for call in executor.running_calls() if call.message.id == head.get("id")]
         if self._callbacks.requested:
-            running, kind = next(iter(calls), None), str(head.get("kind"))
+            running = next(iter(calls), None)
+            kind = str(head.get("kind"))
             self._callbacks.requested(request_of(running, kind, head.get("head"), answer))
         else:
             answer({"error": "this executor cannot reach the cluster"})

@@ -102,7 +102,8 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 
     If the environment changes, the agent replaces the worker as soon as the new one is built.
     """
-    was, now = before.processor, after.processor
+    was = before.processor
+    now = after.processor
     if (was.spec.container, was.spec.source.snapshot) != (
         now.spec.container,
         now.spec.source.snapshot,
@@ -125,7 +126,8 @@ def with_built_code(running: Assignment | None, desired: Assignment) -> Assignme
     """
     if running is None or running.canary or desired.canary:
         return desired
-    was, now = running.processor, desired.processor
+    was = running.processor
+    now = desired.processor
     is_git = SourceKind.GIT in (was.spec.source.kind, now.spec.source.kind)
     if not is_git or was.generation == now.generation:
         return desired
@@ -228,7 +230,8 @@ def _launcher(
     options: ProcessOptions, spec: ProcessorSpec, identity: Identity
 ) -> tuple[Launch, str]:
     """Return a function that starts an executor, and the folder that it may write to."""
-    env, user = dict(options.env), options.user
+    env = dict(options.env)
+    user = options.user
     scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
     scratch.mkdir(exist_ok=True)
     if options.image:

@@ -28,7 +28,8 @@ class Interruption:
     def outcome(self) -> CallEnd:
         """Return the outcome of the call, which has ended, with the place where it was interrupted."""
         outcome = self.make_outcome()
-        failure, place = outcome.failure, self.traceback
+        failure = outcome.failure
+        place = self.traceback
         if self.is_dump_requested and _DUMP in outcome.printed:
             place = outcome.printed[outcome.printed.rindex(_DUMP) :]
         if failure and place:

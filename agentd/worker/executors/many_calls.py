@@ -44,7 +44,9 @@ class ConcurrentExecutor:
     def __init__(
         self, process: ExecutorProcess, callbacks: ExecutorCallbacks, clock: Clock, capacity: int
     ) -> None:
-        self.process, self._callbacks, self._clock = process, callbacks, clock
+        self.process = process
+        self._callbacks = callbacks
+        self._clock = clock
         self.capacity = capacity
         self._calls: dict[str, ActiveCall] = {}
         self.calls = self._calls.values()
@@ -79,7 +81,8 @@ class ConcurrentExecutor:
             self._behind.append(call)
             return
         call.start(now, self._clock.now())
-        call.mask, call.version = self.process.mask, self.process.version
+        call.mask = self.process.mask
+        call.version = self.process.version
         self._calls[call_id] = self._by_limit[call.route.socket.spec.timeout][call_id] = call
         self.process.send(Kind.CALL, call_head(call), call.input.body)
 
@@ -89,9 +92,11 @@ class ConcurrentExecutor:
 
     def handle_frame(self, frame: Frame) -> EndedCall | None:
         """Apply a frame to the call that it names."""
-        call_id, kind = str(frame.head.get("id")), frame.kind
+        call_id = str(frame.head.get("id"))
+        kind = frame.kind
         self._kill_at = inf
-        call, interruption = self._calls.get(call_id), self._interruptions.get(call_id)
+        call = self._calls.get(call_id)
+        interruption = self._interruptions.get(call_id)
         if call is None:
             self._handle_other_frame(frame)
         elif interruption and kind is Kind.INTERRUPTED:
@@ -114,10 +119,12 @@ class ConcurrentExecutor:
         if frame.kind is Kind.OUTPUT:
             process.log_output(str(frame.head.get("stream")), frame.body.decode(errors="replace"))
         elif frame.kind is Kind.BLOCKED:
-            place, now = process.mask.hide(str(frame.head["place"])), self._clock.monotonic()
+            place = process.mask.hide(str(frame.head["place"]))
+            now = self._clock.monotonic()
             if now >= process.blocked_until:
                 log.warning("the event loop of executor %d is blocked at %s", process.number, place)
-            process.blocked_at, process.blocked_until = place, now + BLOCKED_SECONDS
+            process.blocked_at = place
+            process.blocked_until = now + BLOCKED_SECONDS
         elif frame.head.get("has_stuck_thread"):
             self._retire("a thread of `asyncio.to_thread` did not end after its cancellation")
 
@@ -139,7 +146,8 @@ class ConcurrentExecutor:
         if not memory.limit or self._is_oversized:
             return inf
         if now >= memory.due and memory.is_over(now, self._only_call()):
-            self.process.phase, self._is_oversized = Phase.BROKEN, True
+            self.process.phase = Phase.BROKEN
+            self._is_oversized = True
             self.process.kill()
         return memory.due
 
@@ -189,7 +197,8 @@ class ConcurrentExecutor:
 
     def handle_exit(self, status: int) -> None:
         """Fail a call that was alone; keep several, as any of them may have ended the process."""
-        call, memory = self._only_call(), self.process.memory
+        call = self._only_call()
+        memory = self.process.memory
         self.abandon()
         if not self._calls:
             return
@@ -249,7 +258,8 @@ class ConcurrentExecutor:
 
     def _return_behind(self) -> None:
         if self._behind:
-            calls, self._behind = self._behind, []
+            calls = self._behind
+            self._behind = []
             self._callbacks.returned(calls)
 
 

@@ -42,7 +42,8 @@ class MemoryMonitor:
     """Compares the memory of one executor with its limit; 0 means no limit."""
 
     def __init__(self, process: Process, limit: int) -> None:
-        self._process, self.limit = process, limit
+        self._process = process
+        self.limit = limit
         self.due = 0.0
         """Time of the next measurement."""
         # A container has a control group already, and no process yet.

@@ -36,7 +36,8 @@ _LINE = 250
 def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None:
     """Process a frame about a running call; return the outcome if the call has ended."""
     if frame.kind is Kind.OUTPUT:
-        stream, omitted = str(frame.head.get("stream", "stdout")), frame.head.get("dropped") or 0
+        stream = str(frame.head.get("stream", "stdout"))
+        omitted = frame.head.get("dropped") or 0
         take_output(item, stream, frame.body.decode(errors="replace"), omitted)
     elif frame.kind is Kind.YIELD:
         head = frame.head
@@ -74,7 +75,8 @@ def _take_report(item: ActiveCall, frame: Frame, clock: Clock) -> None:
 
 def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     """Return the outcome in a DONE frame."""
-    head, now = frame.head, clock.now()
+    head = frame.head
+    now = clock.now()
     result = Value(frame.body, str(head.get("content_type", JSON)))
     outcome = CallEnd(item.started_at or now, now, float(head["duration"]), result)
     outcome.outputs = item.outputs
@@ -85,7 +87,8 @@ def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
         if "sends" in head or "entries" in head:
             _add_sends(outcome, head)
         if head.get("generator"):
-            outcome.scatter, outcome.outputs = True, item.outputs or []
+            outcome.scatter = True
+            outcome.outputs = item.outputs or []
     return outcome
 
 
@@ -174,7 +177,8 @@ def _write_log(item: ActiveCall, stream: str, lines: Sequence[str]) -> None:
 
 
 def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
-    place, channel = (item.route.network, item.route.socket.name), str(frame.head.get("channel"))
+    place = (item.route.network, item.route.socket.name)
+    channel = str(frame.head.get("channel"))
     return emission(item.message, place, channel, frame.body, clock.now())
 
 

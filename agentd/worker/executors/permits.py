@@ -20,7 +20,8 @@ class Permits:
     def __init__(self) -> None:
         self.theirs, self._write = os.pipe()
         # A separate file description: the executor must not inherit O_NONBLOCK.
-        place, how = f"/proc/self/fd/{self.theirs}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+        place = f"/proc/self/fd/{self.theirs}"
+        how = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
         try:
             self._read = os.open(place, how)
         except OSError:  # no descriptors

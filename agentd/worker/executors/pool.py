@@ -153,7 +153,8 @@ class Pool:
 
     def _place_suspects(self, now: float) -> None:
         """Give each empty executor a group, and no other call."""
-        groups, serving = self.suspects.groups, self.serving_executors()
+        groups = self.suspects.groups
+        serving = self.serving_executors()
         for executor in serving:
             if groups and not executor.calls:
                 for call in self.suspects.next_group(executor.capacity):
@@ -184,7 +185,8 @@ class Pool:
     def replace_all(self) -> None:
         """Retire all executors; `adjust` starts others with the new setup."""
         self._renewals = 0
-        self.failures, self._not_before = 0, 0.0
+        self.failures = 0
+        self._not_before = 0.0
         for executor in self._in_phase(Phase.STARTING, Phase.READY):
             self.retire(executor)
 
@@ -204,11 +206,14 @@ class Pool:
         """Return the executor with the best rank for the next call, or None."""
         if self.limit and self.is_full:
             return None
-        best, best_rank, is_crowded = None, 0, len(self._executors) > self.size
+        best = None
+        best_rank = 0
+        is_crowded = len(self._executors) > self.size
         for executor in self.within_size() if is_crowded else self._executors.values():
             rank = executor.rank(now, ahead, packed) if executor.process.phase is _READY else None
             if rank is not None and (best is None or rank < best_rank):
-                best, best_rank = executor, rank
+                best = executor
+                best_rank = rank
         return best
 
     def flush(self, executor: Executor) -> None:
@@ -234,9 +239,11 @@ class Pool:
 
     def record_ready(self, process: ExecutorProcess, now: float) -> None:
         """Record that a process has loaded the code."""
-        process.phase, process.since = Phase.READY, now
+        process.phase = Phase.READY
+        process.since = now
         self._renewals = max(0, self._renewals - 1)
-        self.failures, self._not_before = 0, 0.0
+        self.failures = 0
+        self._not_before = 0.0
 
     def record_failure(self, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""

@@ -83,7 +83,8 @@ class ExecutorProcess:
         self._idle_output: dict[str, MaskedStream] = {}
         self.socket.setblocking(False)
         self.memory = MemoryMonitor(self._process, memory)
-        self.phase, self.since = Phase.STARTING, now
+        self.phase = Phase.STARTING
+        self.since = now
         self.mask: Mask = NO_SECRETS
         """Hides the values of the secrets that it was started with."""
         self.free_since = inf

@@ -42,7 +42,9 @@ class SerialExecutor:
     def __init__(
         self, process: ExecutorProcess, callbacks: ExecutorCallbacks, clock: Clock
     ) -> None:
-        self.process, self._callbacks, self._clock = process, callbacks, clock
+        self.process = process
+        self._callbacks = callbacks
+        self._clock = clock
         self.calls: deque[ActiveCall] = deque()
         """Oldest first; the first one runs."""
         self.interruption: Interruption | None = None
@@ -71,12 +73,14 @@ class SerialExecutor:
 
     def take(self, call: ActiveCall, now: float) -> None:
         """Queue the frames of a call; what it shares with the previous call is not sent again."""
-        process, message = self.process, call.message
+        process = self.process
+        message = call.message
         if self.calls:
             call.move(_QUEUED)
         else:
             call.start(now, self._clock.now())
-        call.mask, call.version = process.mask, process.version
+        call.mask = process.mask
+        call.version = process.version
         self.calls.append(call)
         self._unpermitted += 1
         is_special = call.parts or call.members or call.stream or message.due or message.traceparent
@@ -84,7 +88,8 @@ class SerialExecutor:
             process.send(Kind.CALL, call_head(call), call.input.body)
             return
         if call.route is not self._route or (call.input.content_type, call.named) != self._input:
-            self._route, self._input = call.route, (call.input.content_type, call.named)
+            self._route = call.route
+            self._input = (call.input.content_type, call.named)
             process.send(Kind.ROUTE, call_head(call))
         head = message.id, message.run_id, message.attempt, message.parent
         process.send(_SHORT_CALL, head, call.input.body)
@@ -98,13 +103,15 @@ class SerialExecutor:
 
     def handle_frame(self, frame: Frame) -> EndedCall | None:
         """Apply a frame to the running call."""
-        calls, interruption = self.calls, self.interruption
+        calls = self.calls
+        interruption = self.interruption
         if calls and not interruption and ("is_last" in frame.head or frame.head.get("exits")):
             self._retire(frame.head)
         if frame.kind is _DONE and calls and not interruption:
             return self._finish(outcomes.from_done_frame(calls[0], frame, self._clock))
         if frame.kind is Kind.OUTPUT and not (frame.head.get("id") and calls):
-            stream, text = str(frame.head.get("stream")), frame.body.decode(errors="replace")
+            stream = str(frame.head.get("stream"))
+            text = frame.body.decode(errors="replace")
             self.process.log_output(stream, text)
         elif interruption and frame.kind is Kind.INTERRUPTED:
             interruption.traceback = self.process.mask.hide(str(frame.head["traceback"]))
@@ -131,7 +138,8 @@ class SerialExecutor:
 
     def supervise(self, now: float) -> float:
         """Recall the calls behind a long one, and enforce the memory limit."""
-        due, memory = inf, self.process.memory
+        due = inf
+        memory = self.process.memory
         if len(self.calls) > 1:
             due = max(self.calls[0].started, self._recalled) + RECALL_AFTER
             if now >= due:
@@ -167,7 +175,8 @@ class SerialExecutor:
             log.warning("killing executor %d: its interrupted call did not end", number)
             self.process.kill()
         else:
-            interruption.is_dump_requested, interruption.deadline = True, now + DUMP_SECONDS
+            interruption.is_dump_requested = True
+            interruption.deadline = now + DUMP_SECONDS
             self.process.send_signal(DUMP_STACK)
 
     def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
@@ -181,7 +190,8 @@ class SerialExecutor:
         """Fail the running call, and return those behind it."""
         if not self.calls:
             return
-        call, memory = self.calls[0], self.process.memory
+        call = self.calls[0]
+        memory = self.process.memory
         if self.interruption:
             self._end_all(self.interruption.outcome())
             return
@@ -239,7 +249,8 @@ class SerialExecutor:
 
     def _abort(self, outcome: CallEnd) -> None:
         """End the running call by killing the process."""
-        self.process.phase, self.interruption = Phase.BROKEN, None
+        self.process.phase = Phase.BROKEN
+        self.interruption = None
         self.process.kill()
         self._end_all(outcome)
 

@@ -40,8 +40,11 @@ class Sides:
         callbacks: ExecutorCallbacks,
         clock: Clock,
     ) -> None:
-        self.stable, self._admission = stable, admission
-        self._selector, self._callbacks, self._clock = selector, callbacks, clock
+        self.stable = stable
+        self._admission = admission
+        self._selector = selector
+        self._callbacks = callbacks
+        self._clock = clock
         self._canary: Canary | None = None
         self._former: list[Canary] = []
         self._managers = [stable]
@@ -65,7 +68,8 @@ class Sides:
 
         A promoted canary keeps its runs until these are replaced, so that no run returns to the previous code.
         """
-        side, spec = assignment.canary, assignment.processor.spec
+        side = assignment.canary
+        spec = assignment.processor.spec
         if (canary := self._canary) and not (side and side.rollout == canary.line.side.rollout):
             is_promoted = with_code_of(spec, canary.line.side.processor.spec) == spec
             if side or not is_promoted or generation >= canary.line.side.processor.generation:

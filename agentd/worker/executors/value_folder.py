@@ -38,8 +38,11 @@ class ValueFolder:
     """Its methods block, and raise the errors of `transfers`; with `may_link`, executors get no copies."""
 
     def __init__(self, control: Control, network: str, shared: Path, *, may_link: bool) -> None:
-        self._control, self._network, self._may_link = control, network, may_link
-        self._shared, self._private = shared, shared.with_name("private")
+        self._control = control
+        self._network = network
+        self._may_link = may_link
+        self._shared = shared
+        self._private = shared.with_name("private")
 
     def fetch(self, value_id: str) -> None:
         """Put a stored value where executors find it."""

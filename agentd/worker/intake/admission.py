@@ -357,7 +357,8 @@ class Admission:
 
     def assign(self, assignment: Assignment) -> bool:
         """Set the processor and its sockets; return whether its limits changed."""
-        had_partitions, self.assignment = self.has_partitions, assignment
+        had_partitions = self.has_partitions
+        self.assignment = assignment
         self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
         self.paused = frozenset(socket.name for socket in assignment.sockets if socket.paused)
         self.batch_tasks = {own.name: own.spec.task for own in assignment.sockets if own.spec.batch}
@@ -367,7 +368,8 @@ class Admission:
         is_joined = any(socket.spec.join.field for socket in assignment.sockets)
         is_delayed = any(plug.spec.delay.until for plug in assignment.inbound)
         self._has_paths = self.has_partitions or bool(self._tag_paths) or is_joined or is_delayed
-        before, workers = (self.rate, self.socket_rates), assignment.workers
+        before = (self.rate, self.socket_rates)
+        workers = assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
         self.socket_rates = {
             socket.name: _bucket(self.socket_rates.get(socket.name), socket.spec.rate, workers)
@@ -384,7 +386,8 @@ class Admission:
 
     def set_canary(self, line: CanaryLine | None) -> None:
         """Begin or end a rollout; the calls that waited for the former canary go first."""
-        former, self.canary = self.canary, line
+        former = self.canary
+        self.canary = line
         self.put_back(former.waiting if former else ())
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
@@ -415,7 +418,8 @@ class Admission:
     def _with_fields(self, calls: Collection[ActiveCall], decisions: Decisions) -> list[ActiveCall]:
         """Return the calls in which the rules see all fields; the others follow in a later `admit`."""
         passed = self.reading.pass_on(calls, lambda call: end_cancelled(call, self), self.clock.now)
-        decisions.reads, decisions.early = passed.reads, passed.early
+        decisions.reads = passed.reads
+        decisions.early = passed.early
         for call, _ in passed.early:
             call.move(CallState.ENDED)
         ready = []
@@ -447,7 +451,8 @@ class Admission:
     ) -> list[tuple[ActiveCall, list[TagRow]]]:
         found = []
         for call in calls if self._tag_paths or any(map(_tags, calls)) else ():
-            message, paths = call.message, self._tag_paths.get(call.route.socket.name, 0)
+            message = call.message
+            paths = self._tag_paths.get(call.route.socket.name, 0)
             # A message that is sent again may have an edited input.
             is_missing = message.tags or (paths and (message.tagged != paths or message.again))
             is_input = call.place is None and message.plug != RESULT_PLUG
@@ -472,9 +477,11 @@ class Admission:
     def _start_waiting(
         self, waiting: deque[ActiveCall], executors: Executors, decisions: Decisions
     ) -> None:
-        take, rate = executors.take, self.rate
+        take = executors.take
+        rate = self.rate
         while waiting:
-            call, decision = waiting[0], None
+            call = waiting[0]
+            decision = None
             for rule in START_RULES:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
@@ -572,7 +579,8 @@ class Admission:
 
     def withdraw_cancelled(self) -> Decisions:
         """End the waiting calls that were cancelled, without waiting for their turn."""
-        decisions, kept = Decisions(), []
+        decisions = Decisions()
+        kept = []
         for call in self.withdraw():
             if (decision := end_cancelled(call, self)) is None:
                 kept.append(call)

@@ -49,7 +49,9 @@ class OpenBatch:
 
     def take(self) -> list[ActiveCall]:
         """Remove and return the calls of the next batch."""
-        calls, count, total = self.withdraw(), 0, 0
+        calls = self.withdraw()
+        count = 0
+        total = 0
         for call in calls[: self.rule.size]:
             total += full_size(call.input.body)
             if count and total > MAX_BYTES:
@@ -67,7 +69,9 @@ class OpenBatch:
 
     def withdraw(self) -> list[ActiveCall]:
         """Remove and return all calls."""
-        calls, self.calls, self._bytes = self.calls, [], 0
+        calls = self.calls
+        self.calls = []
+        self._bytes = 0
         return calls
 
     def extend(self, calls: Iterable[ActiveCall]) -> None:
@@ -94,7 +98,10 @@ class OpenBatch:
 
 def batch_of(members: Sequence[ActiveCall]) -> ActiveCall:
     """Return the call that runs these calls of one socket; its message is a copy of the first one's."""
-    first, inputs = members[0], Value(b"".join([member.input.body for member in members]))
+    first = members[0]
+    inputs = Value(b"".join([member.input.body for member in members]))
     batch = ActiveCall([], copy(first.message), first.route, first.received_at)
-    batch.state, batch.input, batch.members = CallState.READY, inputs, members
+    batch.state = CallState.READY
+    batch.input = inputs
+    batch.members = members
     return batch

@@ -35,7 +35,8 @@ class CanaryLine:
     """What the admission has once more for the canary."""
 
     def __init__(self, side: CanarySide, executors: Executors) -> None:
-        self.side, self.executors = side, executors
+        self.side = side
+        self.executors = executors
         self.waiting: deque[ActiveCall] = deque()
         self.tasks: tuple[Task, ...] = ()
 

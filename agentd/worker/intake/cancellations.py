@@ -66,5 +66,6 @@ class Cancellations:
         }
         if self._left:
             return 0
-        position, self.unconfirmed = self.unconfirmed, 0
+        position = self.unconfirmed
+        self.unconfirmed = 0
         return position

@@ -158,7 +158,9 @@ class Consumer:
 
     def _send_delayed(self) -> None:
         with self._lock:
-            tags, self._delayed, self.acks_due = self._delayed, [], inf
+            tags = self._delayed
+            self._delayed = []
+            self.acks_due = inf
         self.ack(tags)
 
     def nack(self, tags: Sequence[Tag]) -> None:

@@ -53,7 +53,8 @@ class FieldLine:
     ) -> Passed:
         """Add calls, and remove all that need not wait any longer."""
         passed = Passed([], [], [])
-        entries, self.entries = self.entries, []
+        entries = self.entries
+        self.entries = []
         for call in calls:
             if call.state not in _ARRIVING or call.place is not None:
                 passed.ready.append(call)
@@ -75,7 +76,8 @@ class FieldLine:
 
     def withdraw(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
         """Remove and return all calls, or those of some sockets."""
-        entries, self.entries = self.entries, []
+        entries = self.entries
+        self.entries = []
         calls = []
         for entry in entries:
             if sockets is None or entry.call.route.socket.name in sockets:
@@ -93,7 +95,8 @@ class FieldLine:
         return _Entry(call, is_undelayed=bool(time))
 
     def _unread_fields(self, call: ActiveCall) -> list[StoredField]:
-        socket, message = call.route.socket, call.message
+        socket = call.route.socket
+        message = call.message
         spec = socket.spec
         parameters = self._arguments(call) or (socket.task.arguments if socket.task else ())
         given = bound_input(call, parameters)

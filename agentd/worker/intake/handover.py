@@ -35,19 +35,23 @@ class Handover:
     """`check` is called by the worker's thread; a separate one queries the broker during an outage."""
 
     def __init__(self, control: Control, consumer: Consumer, held: Collection[ActiveCall]) -> None:
-        self._control, self._consumer, self._held = control, consumer, held
+        self._control = control
+        self._consumer = consumer
+        self._held = held
         self._led_since = inf
         """Since when a leader has been seen without interruption."""
         self._over: threading.Event | None = None
 
     def check(self) -> bool:
         """Return the messages if others can record them; tell whether the worker must stop consuming."""
-        lost_at, now = self._control.store.lost_at, self._control.clock.monotonic()
+        lost_at = self._control.store.lost_at
+        now = self._control.clock.monotonic()
         if lost_at is None or now - lost_at < PAUSE_AFTER:
             self.close()
             return False
         if self._over is None:
-            self._over, self._led_since = threading.Event(), inf
+            self._over = threading.Event()
+            self._led_since = inf
             threading.Thread(
                 target=self._watch, args=(self._over,), name="handover", daemon=True
             ).start()

@@ -66,7 +66,8 @@ class PartitionIntake:
         """Return the demand for the committer; None if it is unchanged."""
         if not (self.has_loaded and self.is_connected):
             demand = structs.replace(demand, accepts=False)
-        before, self._demand = self._demand, demand
+        before = self._demand
+        self._demand = demand
         return None if demand == before else demand
 
 
@@ -113,14 +114,19 @@ def taken_calls(
     triage: Triage, taken: Sequence[TakenCall], now: float
 ) -> tuple[list[ActiveCall], list[Place]]:
     """Return the calls for the admission, and the places of those whose socket the worker no longer has."""
-    calls, unbound, queues = [], [], triage.queues()
+    calls = []
+    unbound = []
+    queues = triage.queues()
     for held in taken:
         queue = held.queue if held.queue in queues else held.place.socket  # its plug was removed
         queue = part if (part := priority_queue(queue, held.message.priority)) in queues else queue
         found = triage.sort([local_delivery(Outgoing(queue=queue, message=held.message))], {}, now)
         for call in found.calls.values():
-            call.tags, call.place, call.has_expired = [], held.place, held.has_expired
-            call.redelivered, call.suspect = held.starts > 1, held.starts > DOUBTED_AFTER
+            call.tags = []
+            call.place = held.place
+            call.has_expired = held.has_expired
+            call.redelivered = held.starts > 1
+            call.suspect = held.starts > DOUBTED_AFTER
             calls.append(call)
         if not found.calls:
             unbound.append(held.place)

@@ -51,7 +51,8 @@ class ReturnedLine:
     def withdraw(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
         """Remove and return all calls, or those of some sockets."""
         if sockets is None:
-            calls, self.entries = self.entries, []
+            calls = self.entries
+            self.entries = []
             return calls
         calls = [call for call in self.entries if call.route.socket.name in sockets]
         self.entries = [call for call in self.entries if call.route.socket.name not in sockets]

@@ -119,7 +119,8 @@ class Triage:
         now = self._clock.monotonic()
         lanes = {}
         for queue, route in sorted(self.routes.items(), key=lambda item: item[1].rank):
-            lane, socket = lane_of(route), route.socket.name
+            lane = lane_of(route)
+            socket = route.socket.name
             if socket in self.blocked and lane != socket and self._has_several_sockets:
                 if now < self.blocked[socket]:
                     continue
@@ -148,7 +149,8 @@ class Triage:
     ) -> TriagedBatch:
         """Sort a batch by what happens to each delivery; `delivered` is the monotonic time of arrival."""
         found = TriagedBatch()
-        placed, received_at = found.calls, self._clock.now()
+        placed = found.calls
+        received_at = self._clock.now()
         for delivery in batch:
             route = self.routes.get(delivery.queue)
             if isinstance(delivery, Broken):
@@ -193,7 +195,8 @@ class Triage:
         if step.message.priority and rank_of(step.message.priority) != route.rank:
             return None
         call = active_call_of(local_delivery(step), route, self._clock.now())
-        call.tags, call.outbox_entry = [], step
+        call.tags = []
+        call.outbox_entry = step
         return call
 
     def _place_broken(self, broken: Broken, route: CallRoute | None, found: TriagedBatch) -> None:

@@ -136,7 +136,8 @@ class Consumers:
             self._numbers += 1
             subscription = EmbeddedSubscription(self, self._numbers, on_delivery)
             self._subscriptions[self._numbers] = subscription
-        subscription.prefetch, subscription.on_state = prefetch, on_state
+        subscription.prefetch = prefetch
+        subscription.on_state = on_state
         try:
             self.writer.call(partial(self.add, subscription, queues, must=True))
         except FlowError:
@@ -237,7 +238,8 @@ class Consumers:
     def take(self) -> list[tuple[EmbeddedSubscription, int, list[Claimed]]]:
         """Return what was claimed and not delivered: subscription, generation, messages."""
         with self._lock:
-            taken, self._outbox = self._outbox, []
+            taken = self._outbox
+            self._outbox = []
         return taken
 
     def wait_for_delivery(self) -> None:
@@ -249,7 +251,9 @@ class Consumers:
     def void(self) -> int:
         """Make all tags void; return the previous session."""
         with self._lock:
-            session, self.session, self.is_lost = self.session, 0, False
+            session = self.session
+            self.session = 0
+            self.is_lost = False
             self.generation += 1
             self._outbox.clear()
             for subscription in self._subscriptions.values():
@@ -277,7 +281,8 @@ class Consumers:
         # The caller may have given up waiting for it.
         with self._lock:
             if self.entering == session:
-                self.session, self.entering = session, 0
+                self.session = session
+                self.entering = 0
 
     def _with_room(self, touched: Iterable[int] = ()) -> list[EmbeddedSubscription]:
         with self._lock:
@@ -289,9 +294,11 @@ class Consumers:
 
     def _claim_for(self, tx: Transaction, subscription: EmbeddedSubscription) -> None:
         with self._lock:
-            capacity, generation = subscription.free, self.generation
+            capacity = subscription.free
+            generation = self.generation
             # Before claiming, so that a notification that arrives meanwhile is not lost.
-            subscription.more, subscription.is_claiming = not capacity, True
+            subscription.more = not capacity
+            subscription.is_claiming = True
             self._turn += 1
         claimed = rows.claim(tx, self.session, subscription.number, capacity, self._turn)
         tx.flush()

@@ -247,7 +247,8 @@ class DeliveryThread:
             self._writer.submit(queues.shrink, sync=False)
 
     def _dead_sessions(self, known: Sequence[sessions.KnownSession]) -> list[int]:
-        own, now = self.consumers.session, self._clock.monotonic()
+        own = self.consumers.session
+        now = self._clock.monotonic()
         others = [one for one in known if one.id != own]
         dead = sessions.dead_successors(self._path, own, [one.id for one in others])
         # If no process could write for a while, all leases have expired although the sessions live.
@@ -266,7 +267,8 @@ class DeliveryThread:
             return
         if not self._renewal.done():
             return
-        renewal, self._renewal = self._renewal, None
+        renewal = self._renewal
+        self._renewal = None
         error = renewal.exception()
         if error is None and renewal.result():
             self._renewed_at = now

@@ -111,7 +111,8 @@ class FileUser(ProcessBound):
         """Close the parent's connection, or SQLite mistakes their locks for those of this process."""
         if self._is_paused or self.at_work.acquire(blocking=False):
             self.disconnect()
-        self.at_work, self._is_paused = threading.Lock(), False
+        self.at_work = threading.Lock()
+        self._is_paused = False
 
 
 def open_file(path: Path) -> sqlite3.Connection:

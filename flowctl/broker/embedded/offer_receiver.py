@@ -61,7 +61,8 @@ class OfferReceiver:
     """`end` and `reply` may be called from any thread, all other methods by the delivery thread."""
 
     def __init__(self, writer: Writer, clock: Clock) -> None:
-        self._writer, self._clock = writer, clock
+        self._writer = writer
+        self._clock = clock
         self._lock = threading.RLock()
         self._session = 0
         self._listener: socket.socket | None = None
@@ -141,7 +142,8 @@ class OfferReceiver:
 
     def write_due(self, margin: float = 0.0) -> float:
         """Write the messages that are due within `margin` seconds; return when to call this again."""
-        limit, due = self._clock.monotonic() + margin, inf
+        limit = self._clock.monotonic() + margin
+        due = inf
         with self._lock:  # so that an acknowledgement is submitted after the row
             for offer in list(self._unanswered.values()):
                 if offer.due <= limit:
@@ -170,7 +172,8 @@ class OfferReceiver:
     def _answer(self, offer: Offer, packet: bytes) -> bool:
         """Answer an offer once, or end its connection if `packet` is empty; return whether it was sent."""
         with self._lock:  # the descriptor must not be closed and reused meanwhile
-            connection, offer.connection = offer.connection, None
+            connection = offer.connection
+            offer.connection = None
             if self._unanswered.get(_key(offer)) is offer:
                 del self._unanswered[_key(offer)]
             if packet and _send(connection, packet):

@@ -76,7 +76,9 @@ class OfferSender:
     """Used by any number of threads."""
 
     def __init__(self, path: Path, reader: Reader, clock: Clock) -> None:
-        self._path, self._reader, self._clock = path, reader, clock
+        self._path = path
+        self._reader = reader
+        self._clock = clock
         self._consumers: dict[str, tuple[int, float]] = {}
         """By queue: the session that gets offers, or 0, and the time until which that holds."""
         self._idle: list[_OfferConnection] = []
@@ -122,7 +124,8 @@ class OfferSender:
         self._consumers[queue] = 0, self._clock.monotonic() + seconds
 
     def _exchange(self, session: int, packet: bytes) -> bytes:
-        connection, answer = self._take(session) or _OfferConnection(self._path, session), b""
+        connection = self._take(session) or _OfferConnection(self._path, session)
+        answer = b""
         try:
             connection.socket.send(packet, socket.MSG_NOSIGNAL)
             answer = connection.answer()

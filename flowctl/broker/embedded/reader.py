@@ -136,5 +136,6 @@ def locate(
             "SELECT count(*) FROM message WHERE owner = ? AND queue = ? AND (seq, id) < (?, ?)",
             (READY, queue, seq, number),
         ).fetchone()
-    message, delivered = show(properties, body), owner not in (READY, DELAYED)
+    message = show(properties, body)
+    delivered = owner not in (READY, DELAYED)
     return QueuePosition(queue=name, message=message, ahead=ahead, delivered=delivered)

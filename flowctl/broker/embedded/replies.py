@@ -116,7 +116,8 @@ def _portions(messages: Sequence[Message]) -> Iterator[_Letters]:
             size += len(letters[-1][0]) + len(message.body)
         if size > MAX_SENT:
             yield letters
-            letters, size = [], 0
+            letters = []
+            size = 0
     if letters:
         yield letters
 

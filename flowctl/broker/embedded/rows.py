@@ -246,7 +246,8 @@ def _read_queue(tx: Transaction, name: str) -> QueueRow | None:
 
 
 def _write(tx: Transaction, accepted: Sequence[tuple[NewMessage, QueueRow]]) -> None:
-    messages, contents = [], []
+    messages = []
+    contents = []
     for place, (item, row) in zip(tx.take_ids(len(accepted)), accepted, strict=True):
         expires_at = _expiry(tx, row.spec)
         messages.append((place, row.id, READY, place, item.message_id, expires_at))

@@ -289,7 +289,8 @@ class Writer(FileUser):
         """Fail the job that raised an error and repeat the others; nothing is half done."""
         _log.error("an operation on %s failed: %r", self._path, error)
         suspects = [job for job in jobs if self._doing in (job, None)]
-        self._current, self._doing = [], None
+        self._current = []
+        self._doing = None
         _fail(suspects, error)
         with self._changed:
             self._jobs.extendleft(job for job in reversed(jobs) if job not in suspects)

@@ -92,8 +92,10 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
         place,
         [pair for pair in options if pair[0] not in _TLS and pair not in (_BY_NETWORK, _BY_SOCKET)],
     )
-    parameters.connection_attempts, parameters.retry_delay = 1, 0
-    parameters.socket_timeout, parameters.stack_timeout = 5, 10
+    parameters.connection_attempts = 1
+    parameters.retry_delay = 0
+    parameters.socket_timeout = 5
+    parameters.stack_timeout = 10
     parameters.heartbeat = HEARTBEAT
     if hasattr(parameters, "max_inbound_message_body_size"):  # since pika 1.5
         # Larger messages are refused individually by us; pika would close the connection.
@@ -141,5 +143,6 @@ def _context(place: str, tls: dict[str, Any]) -> ssl.SSLContext:
     if "ca" in tls:
         allow_private_authority(context)
     if not _is_verified(tls):
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     return context

@@ -229,15 +229,19 @@ def give_back(
     """
     if not held:
         return
-    line, step = list(held), 1
+    line = list(held)
+    step = 1
     last = last if last and last.number > held[-1].number else held[-1]
     while last.again and (ready := (yield from _ready(queue))):
         more = yield from fetch_some(queue, min(step, ready))
         if not more:
             break
         line += more
-        last, step = more[-1], min(step * 2, MAX_FETCHED)
-    present, runs, tries = (yield from _ready(queue)), runs_of(line), 0
+        last = more[-1]
+        step = min(step * 2, MAX_FETCHED)
+    present = yield from _ready(queue)
+    runs = runs_of(line)
+    tries = 0
     for begin in range(0, len(runs), MAX_NACKS):
         several = runs[begin : begin + MAX_NACKS]
         present += sum(map(len, several))

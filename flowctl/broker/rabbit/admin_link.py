@@ -20,7 +20,8 @@ class AdminLink:
     """Holds the present connection; any thread but the loop's may use it."""
 
     def __init__(self, loop: Loop, make: Callable[[], RabbitConnection]) -> None:
-        self._loop, self._make = loop, make
+        self._loop = loop
+        self._make = make
         self._lock = Lock()
         self.present = make()
         self._users = 0
@@ -33,7 +34,8 @@ class AdminLink:
         with self._lock:
             self._users += 1
             link = self.present
-            was_checking, self._is_checking = self._is_checking, True
+            was_checking = self._is_checking
+            self._is_checking = True
         try:
             if not was_checking:
                 self._loop.call(self._check_later)

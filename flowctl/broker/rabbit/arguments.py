@@ -244,9 +244,11 @@ def death_of(headers: Mapping[str, Any]) -> tuple[str, str] | None:
     """Return why the broker made a message a dead letter, and its queue; delay queues do not count."""
     deaths = headers.get("x-death")
     if isinstance(deaths, list) and deaths and isinstance(deaths[0], dict):  # the latest is first
-        reason, queue = deaths[0].get("reason"), deaths[0].get("queue")
+        reason = deaths[0].get("reason")
+        queue = deaths[0].get("queue")
     else:
-        reason, queue = headers.get("x-first-death-reason"), headers.get("x-first-death-queue")
+        reason = headers.get("x-first-death-reason")
+        queue = headers.get("x-first-death-queue")
     if reason in BROKER_REASONS and isinstance(queue, str) and not queue.startswith(DELAY):
         return str(reason), queue
     return None

@@ -33,7 +33,9 @@ class ScriptRunner:
     def __init__(
         self, connection: Any, script: Script[Any], done: Callable[[Any, Exception | None], None]
     ) -> None:
-        self._connection, self._script, self._done = connection, script, done
+        self._connection = connection
+        self._script = script
+        self._done = done
         self._channel: Any = None
         self._waiting = False
         self._ended = False
@@ -144,7 +146,9 @@ class _Fetch:
     """A consumer that ends when it has enough messages or none arrive."""
 
     def __init__(self, channel: Any, queue: str, count: int, callback: Callable[..., None]) -> None:
-        self._channel, self._queue, self._count = channel, queue, count
+        self._channel = channel
+        self._queue = queue
+        self._count = count
         self._callback = callback
         self._got: list[Delivered | Returned] = []
         self._tag = ""

@@ -176,7 +176,8 @@ class RabbitConnection:
                 if isinstance(node.credentials, pika.PlainCredentials):
                     node.credentials.password = password
         if self._is_opened:
-            self._untried, self._refusal = list(self._nodes), None
+            self._untried = list(self._nodes)
+            self._refusal = None
             self._try_node()
 
     def _try_node(self) -> None:
@@ -203,7 +204,8 @@ class RabbitConnection:
     def _abandon(self, keep: int = 0) -> None:
         """Try no further node, and end all attempts but the first `keep`."""
         self._loop.forget(self._next_node)
-        self._next_node, self._untried = None, []
+        self._next_node = None
+        self._untried = []
         self._attempts, abandoned = self._attempts[:keep], self._attempts[keep:]
         for attempt, _ in abandoned:
             if not (attempt.is_closed or attempt.is_closing):
@@ -217,7 +219,8 @@ class RabbitConnection:
         self._abandon()
         # If this connection is lost, its node is the least likely one to answer.
         self._nodes = [*(other for other in self._nodes if other is not node), node]
-        self.connection, self.blocked = connection, ""
+        self.connection = connection
+        self.blocked = ""
         self._since = self._clock.monotonic()
         self._received = (-1, self._since)
         connection.add_on_connection_blocked_callback(self._on_blocked)
@@ -245,7 +248,8 @@ class RabbitConnection:
     def _on_closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:
             return
-        self.connection, self.blocked = None, ""
+        self.connection = None
+        self.blocked = ""
         self._decided.clear()
         if self._clock.monotonic() - self._since > STABLE_AFTER:
             self._failures = 0
@@ -280,7 +284,8 @@ class RabbitConnection:
         self._loop.later(_TICK, self._tick)
         if self.connection is None:
             return
-        received, now = self.connection.bytes_received, self._clock.monotonic()
+        received = self.connection.bytes_received
+        now = self._clock.monotonic()
         if received != self._received[0]:
             self._received = (received, now)
         elif now - self._received[1] >= SILENCE:

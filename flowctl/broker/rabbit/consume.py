@@ -62,8 +62,11 @@ class RabbitSubscription:
         on_state: Callable[[bool, str], None] | None,
         name: str,
     ) -> None:
-        self._loop, self._link, self._topology = loop, link, topology
-        self._on_delivery, self._on_state = on_delivery, on_state
+        self._loop = loop
+        self._link = link
+        self._topology = topology
+        self._on_delivery = on_delivery
+        self._on_state = on_state
         self._flows = SubscriptionConsumers(name or new_id()[-8:])
         self._intake = self.deliveries = TrackedDeliveries(prefetch)
         self._refused = RefusedQueues(loop, link, self._permit)
@@ -347,7 +350,8 @@ class RabbitSubscription:
 
     def _flush_acks(self) -> None:
         with self._todo_lock:
-            todo, self._todo = self._todo, []
+            todo = self._todo
+            self._todo = []
         done = [tag for finished, tags in todo if finished for tag in tags]
         back = [tag for finished, tags in todo if not finished for tag in tags]
         self._acknowledge(done, requeue=False)
@@ -366,7 +370,8 @@ class RabbitSubscription:
         known = sorted(self._intake.unacked.keys() & numbers) if requeue else []
         upto, alone = self._intake.forget(numbers)
         if requeue:  # RabbitMQ would group a range by its consumers
-            upto, alone = 0, known
+            upto = 0
+            alone = known
         number = self._channel.channel_number
         if frames := encode_acks(number, upto, alone, requeue=requeue):
             self._channel.connection.emit(frames)
@@ -405,7 +410,8 @@ class RabbitSubscription:
         self._refused.close()
         self._link.on_up.remove(self._on_up)
         self._link.on_down.remove(self._on_down)
-        channel, self._channel = self._channel, None
+        channel = self._channel
+        self._channel = None
         if channel is None or not channel.is_open:
             done()
             return

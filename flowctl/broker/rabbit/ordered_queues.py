@@ -25,7 +25,8 @@ class OrderedQueues:
     def __init__(
         self, depths: Callable[[Iterable[str]], dict[str, Depth]], is_ordered: Callable[[str], bool]
     ) -> None:
-        self._depths, self._is_ordered = depths, is_ordered
+        self._depths = depths
+        self._is_ordered = is_ordered
 
     def readable(self, queues: Iterable[str]) -> list[str]:
         """Return the queues that have ready messages, and can be read without changing an order."""

@@ -189,7 +189,8 @@ def shares(window: int, queues: Iterable[str], active: Iterable[str]) -> dict[st
     Active queues share the total; an idle one gets 1, and becomes active with its first message. So
     a single busy queue gets everything, and the sum exceeds the total by at most one per queue.
     """
-    names, busy = list(queues), set(active)
+    names = list(queues)
+    busy = set(active)
     if window <= 0:
         return dict.fromkeys(names, 0)
     if len(names) == 1:

@@ -146,7 +146,10 @@ class PendingMessage:
     def __init__(
         self, queue: str, message_id: str, properties: BasicProperties | dict[str, Any], body: bytes
     ) -> None:
-        self.queue, self.id, self.properties, self.body = queue, message_id, properties, body
+        self.queue = queue
+        self.id = message_id
+        self.properties = properties
+        self.body = body
         self.header = header_of(properties)
         self.exchange = ""
         self.returned = False
@@ -386,7 +389,9 @@ class Publisher:
 
     def _take_back(self) -> None:
         """Put unconfirmed messages before the waiting ones, in their order."""
-        self._channel, self._ready, self.reply_address = None, False, ""
+        self._channel = None
+        self._ready = False
+        self.reply_address = ""
         under_way = [i for i in (*self._renewal.reset(), *self._window.pop_all()) if not i.dead]
         for item in under_way:
             item.repeat()
@@ -418,7 +423,8 @@ class Publisher:
             self._emit()
 
     def _encode_frames(self, item: PendingMessage) -> bytes:
-        number, place = self._channel.channel_number, (item.exchange, item.queue)
+        number = self._channel.channel_number
+        place = (item.exchange, item.queue)
         if (route := self._routes.get(place)) is None:
             route = self._routes[place] = encode_route(number, *place, mandatory=True)
         limit = self._link.connection.body_limit
@@ -427,7 +433,9 @@ class Publisher:
     def _emit(self) -> None:
         """Send the collected frames in pieces, as the socket accepts only a part of a long one."""
         if self._frames:
-            frames, self._frames, self._frames_size = self._frames, [], 0
+            frames = self._frames
+            self._frames = []
+            self._frames_size = 0
             self._link.connection.emit(b"".join(frames))
 
     def _watch(self) -> None:

@@ -18,7 +18,8 @@ from flowctl.model.calls.messages import Message
 def parse_delivery(generation: int, queue: str, delivered: Delivered) -> Delivery | Broken:
     """Return a delivery with its message, or as `Broken` if it is invalid."""
     tag = (generation, delivered.number)
-    properties, body = delivered.properties, delivered.body
+    properties = delivered.properties
+    body = delivered.body
     headers = properties.get("headers") or {}
     if "x-first-death-queue" in headers:
         properties = _with_origin(properties, headers)

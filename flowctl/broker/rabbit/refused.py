@@ -21,7 +21,9 @@ class RefusedQueues:
     def __init__(
         self, loop: Loop, link: RabbitConnection, permitted: Callable[[str], None]
     ) -> None:
-        self._loop, self._link, self._permitted = loop, link, permitted
+        self._loop = loop
+        self._link = link
+        self._permitted = permitted
         self._names: set[str] = set()
 
     def __contains__(self, queue: str) -> bool:

@@ -50,6 +50,9 @@ class ChannelRenewal(Generic[T]):
 
     def reset(self) -> list[T]:
         """Forget the channel, and return the messages that were kept."""
-        held, self._held = self._held, []
-        self.working, self._refusing, self.is_requested = set(), {}, False
+        held = self._held
+        self._held = []
+        self.working = set()
+        self._refusing = {}
+        self.is_requested = False
         return held

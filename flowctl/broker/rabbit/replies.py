@@ -32,7 +32,8 @@ class ReplySender:
     """Sends replies over a connection."""
 
     def __init__(self, loop: Loop, link: RabbitConnection) -> None:
-        self._loop, self._link = loop, link
+        self._loop = loop
+        self._link = link
         self._waiting: deque[_EncodedReply] = deque(maxlen=MAX_WAITING)
         self._channel: Any = None
         self._opening = False
@@ -56,7 +57,8 @@ class ReplySender:
         if self._link.blocked:
             self._waiting.clear()
         elif self._channel is not None:
-            letters, number = list(self._waiting), self._channel.channel_number
+            letters = list(self._waiting)
+            number = self._channel.channel_number
             self._waiting.clear()
             connection.emit(
                 b"".join(_encode_frames(number, letter, connection) for letter in letters)
@@ -66,7 +68,8 @@ class ReplySender:
             connection.channel(on_open_callback=self._on_opened)
 
     def _on_opened(self, channel: Any) -> None:
-        self._opening, self._channel = False, channel
+        self._opening = False
+        self._channel = channel
         channel.add_on_close_callback(self._on_closed)
         self._pump()
 
@@ -75,7 +78,8 @@ class ReplySender:
             self._lose()
 
     def _lose(self) -> None:
-        self._channel, self._opening = None, False
+        self._channel = None
+        self._opening = False
 
 
 def _encode_reply(answer: Outgoing) -> _EncodedReply | None:

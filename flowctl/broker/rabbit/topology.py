@@ -180,7 +180,8 @@ def _create(name: str, arguments: dict[str, Any]) -> Script[bool]:
 
 def _create_or_keep(spec: QueueSpec) -> Script[bool]:
     """Declare a queue as `_create` does; one that an earlier release declared is kept."""
-    arguments, earlier = queue_arguments(spec), earlier_arguments(spec)
+    arguments = queue_arguments(spec)
+    earlier = earlier_arguments(spec)
     try:
         return (yield from _create(spec.name, arguments))
     except ChannelClosedByBroker as error:

@@ -17,7 +17,8 @@ class UnconfirmedPublishes(Generic[T]):
     """Messages sent on one channel in confirm mode, by publish number."""
 
     def __init__(self, limit: int, size_limit: int) -> None:
-        self._limit, self._size_limit = limit, size_limit
+        self._limit = limit
+        self._size_limit = size_limit
         self._items: dict[int, tuple[T, int]] = {}
         self._size = 0
         self._next = 1
@@ -52,7 +53,8 @@ class UnconfirmedPublishes(Generic[T]):
         """Remove and return all messages, oldest first, and restart the numbering."""
         items = [item for item, _ in self._items.values()]
         self._items.clear()
-        self._size, self._next = 0, 1
+        self._size = 0
+        self._next = 1
         return items
 
     def _pop(self, number: int) -> T | None:

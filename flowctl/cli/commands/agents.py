@@ -115,7 +115,8 @@ def rm(
 
 def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bool = False) -> None:
     """Drain, resume or stop agents, and print the expected effect."""
-    session, operation = session_of(ctx), operations.find(verb, "agent")
+    session = session_of(ctx)
+    operation = operations.find(verb, "agent")
     with session.control() as control:
 
         def one(name: str) -> None:

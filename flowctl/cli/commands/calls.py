@@ -260,7 +260,8 @@ def _print_stream(
     stall: StallWatch | None = None,
 ) -> None:
     """Print the values of a call as they come, if it has any, and then its result."""
-    reader, rows = streams.StreamReader(control, pending), []
+    reader = streams.StreamReader(control, pending)
+    rows = []
     on_change: Callable[[str], None] | None = _progress(session, control, pending, stall)
     try:
         while page := reader.next_page(limit or None, on_change):
@@ -323,7 +324,9 @@ def send(
     The messages are stored durably before their IDs are printed. With --each, a file is checked before
     anything is sent; lines of a pipe are sent as they arrive.
     """
-    session, form, canvas = session_of(ctx), form_of(text, raw), canvases.parse_canvas(socket)
+    session = session_of(ctx)
+    form = form_of(text, raw)
+    canvas = canvases.parse_canvas(socket)
     is_streamed = each and not arg
     payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
     if canvas:

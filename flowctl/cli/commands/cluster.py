@@ -154,7 +154,8 @@ def _reporter(
     session: Session, members: list[local_daemons.Member], remedy: str
 ) -> Callable[[], None]:
     """Return a function that prints the calls that these daemons wait for, whenever they change."""
-    agents, shown = [member.name for member in members if member.program == "agentd"], ""
+    agents = [member.name for member in members if member.program == "agentd"]
+    shown = ""
     is_readable = True
 
     def report() -> None:
@@ -165,7 +166,8 @@ def _reporter(
             with session.control() as control:
                 calls = running_calls.describe(control, "agent", *agents)
         except FlowError:  # daemons stop without their database, too
-            calls, is_readable = "running calls, if there are any", False
+            calls = "running calls, if there are any"
+            is_readable = False
         if calls and calls != shown:
             print_message(session.flags, f"waiting for {calls}; to interrupt, {remedy}")
         shown = calls
@@ -177,7 +179,8 @@ def _stop_processes(
     session: Session, members: list[local_daemons.Member], *, force: bool, remedy: str = ""
 ) -> list[local_daemons.Member]:
     """Stop these daemons, then the workers without an agent; return the processes that were killed."""
-    paths, clock = session.settings.paths, SystemClock()
+    paths = session.settings.paths
+    clock = SystemClock()
     has_crashed = _has_crashed(paths)
     report = (lambda: None) if force else _reporter(session, members, remedy)
     killed = local_daemons.stop(paths, members, clock, force=force, on_wait=report)

@@ -65,7 +65,8 @@ def delete(
     with session.control() as control:
         if targets[0] == ("call", ""):
             now = control.clock.now()
-            begin, end = moment(since, now), moment(before, now)
+            begin = moment(since, now)
+            end = moment(before, now)
             _delete_calls(
                 control, session, CallFilter(processor=processor, since=begin, until=end), yes=yes
             )

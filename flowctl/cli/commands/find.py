@@ -37,7 +37,8 @@ def find(
     Senders give tags with --tag, and the key `tags` of a socket takes them from inputs. Values must
     match exactly. Runs that are still queued or delayed are found, too. Without a match, the exit code is 4.
     """
-    session, chosen = session_of(ctx), selector(terms)
+    session = session_of(ctx)
+    chosen = selector(terms)
     with session.control() as control:
         if not (found := search.find(control, chosen, rows + 1)):
             raise no_match(control, CallFilter(tags=chosen))

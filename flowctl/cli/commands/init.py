@@ -30,7 +30,8 @@ def init(
 
     No existing file is changed.
     """
-    flags, root = session_of(ctx).flags, Path(directory).resolve()
+    flags = session_of(ctx).flags
+    root = Path(directory).resolve()
     made = projects.init(root)
     emit("".join(f"created {os.path.relpath(file)}\n" for file in made.files))
     if not made.files:

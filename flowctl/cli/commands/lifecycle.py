@@ -184,7 +184,8 @@ def kill(
     Their agents start replacements immediately, which run the interrupted calls again. A worker that
     waits for its calls in order to stop or restart first gives them five seconds to clean up.
     """
-    session, operation = session_of(ctx), operations.find("kill", "worker")
+    session = session_of(ctx)
+    operation = operations.find("kill", "worker")
     names = [name.removeprefix("worker/") for name in names]
     with session.control() as control:
         if found := existing_names(names, partial(fleet.worker, control)):

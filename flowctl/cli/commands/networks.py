@@ -22,7 +22,9 @@ def request_networks(
     ctx: typer.Context, names: Sequence[str], verb: str, *, wait: bool, timeout: str, force: bool
 ) -> None:
     """Apply an operation to the processors of some networks."""
-    session, operation, limit = session_of(ctx), operations.find(verb, "network"), seconds(timeout)
+    session = session_of(ctx)
+    operation = operations.find(verb, "network")
+    limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         changed: list[str] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE

@@ -217,7 +217,8 @@ def move(
     """Move messages from one queue to another."""
     session = session_of(ctx)
     with session.control() as control:
-        origin, goal = queues.find(control, source), queues.find(control, target)
+        origin = queues.find(control, source)
+        goal = queues.find(control, target)
         count = queues.move(control, origin, goal, ids or [], limit=limit)
         _show_count(session, origin, "moved", count)
         if (not limit or count < limit) and (

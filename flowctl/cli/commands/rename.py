@@ -44,7 +44,8 @@ def processor(
     Plugs, canvases and deployments of its network follow, as do keys, webhooks and recorded calls. Senders
     may still use the old name.
     """
-    session, limit = session_of(ctx), seconds(timeout)
+    session = session_of(ctx)
+    limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         began = control.clock.now()
@@ -81,7 +82,8 @@ def network(
     Its workers are replaced after their running calls. Accounts and tokens that are limited to the network
     follow it, as do keys, webhooks and recorded calls. Senders may still use the old name.
     """
-    session, limit = session_of(ctx), seconds(timeout)
+    session = session_of(ctx)
+    limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         began = control.clock.now()

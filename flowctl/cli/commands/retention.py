@@ -140,7 +140,8 @@ def _images(
         return []  # the account is limited to networks, and hosts belong to none
     if unused.silent:
         print_message(session.flags, f"{first_of(unused.silent)} did not report unused images")
-    kind, who = unused_images.KIND, control.who
+    kind = unused_images.KIND
+    who = control.who
     return [Collected(kind=kind, older_than=age, who=who, count=unused.count)]
 
 

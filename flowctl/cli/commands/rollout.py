@@ -47,7 +47,8 @@ def status(
 
     `flowctl apply --canary 10%` begins a rollout, and `flowctl ls rollouts` lists earlier ones.
     """
-    session, limit = session_of(ctx), seconds(timeout)
+    session = session_of(ctx)
+    limit = seconds(timeout)
     if limit and not wait:
         raise InvalidInput("--timeout requires --wait")
     with session.control() as control:

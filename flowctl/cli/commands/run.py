@@ -123,7 +123,8 @@ def run(
                     control, found, given, timeout=limit, post_mortem=post_mortem
                 )
         else:
-            results, ending = _run(session, control, found, given, slots, limit), None
+            results = _run(session, control, found, given, slots, limit)
+            ending = None
         _show(session, control, results)
         _report_local_run(session, ending)
     if results.count.failed or results.undecided:

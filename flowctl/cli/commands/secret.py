@@ -44,7 +44,8 @@ def set_(
         since = health.before(control) if wait else health.NOTHING_BEFORE
         secret, users = secret_values.set_value(control, name, value)
         restarted = f"; new executors for {first_of(users)}" if users else ""
-        sentence, document = f"secret {secret} set{restarted}", {"used_by": users}
+        sentence = f"secret {secret} set{restarted}"
+        document = {"used_by": users}
         show_done(session.flags, "secret", secret, sentence, document)
         if wait and users:
             network = network_in(Address(secret))

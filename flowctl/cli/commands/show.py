@@ -215,12 +215,14 @@ def _layouts(session: Session) -> Layouts:
 
 
 def _list_whole(session: Session, control: Control, kind: str, which: Selection) -> None:
-    flags, listing = session.flags, f"ls.{plural_of(kind)}"
+    flags = session.flags
+    listing = f"ls.{plural_of(kind)}"
     looks = _layouts(session)
     look = looks.of(listing)
     sort = flags.sort or ("" if flags.columns else look.sort)
     if kind == "call":  # the database sorts them
-        which, sort = _with_sort(which, flags.sort or look.sort), ""
+        which = _with_sort(which, flags.sort or look.sort)
+        sort = ""
     tables = kinds.whole(control, kind, which)
     if not flags.columns:
         tables = (
@@ -237,8 +239,10 @@ def _listing(
     session: Session, control: Control, kind: str, which: Selection | None = None
 ) -> Table:
     """Return a page of a listing with the columns and the order of the command line or of `views.toml`."""
-    looks, listing = _layouts(session), f"ls.{plural_of(kind)}"
-    flags, which = session.flags, which or Selection()
+    looks = _layouts(session)
+    listing = f"ls.{plural_of(kind)}"
+    flags = session.flags
+    which = which or Selection()
     if kind == "call":  # calls are paged: sort all of them, not one page
         which = _with_sort(which, flags.sort or looks.of(listing).sort)
     results = is_for_programs(flags) or "result" in flags.columns.split(",")

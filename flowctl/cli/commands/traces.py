@@ -72,7 +72,8 @@ def _selected_runs(
     session: Session, control: Control, which: CallFilter, limit: int
 ) -> list[list[Call]]:
     """Return the calls of the newest runs that match, oldest first; runs that a join connects come once."""
-    ids, runs = call_selectors.run_ids(control, which, limit + 1), list[list[Call]]()
+    ids = call_selectors.run_ids(control, which, limit + 1)
+    runs = list[list[Call]]()
     if len(ids) > limit:
         print_message(session.flags, f"more runs match; these are the newest {limit} (see --limit)")
     for run_id in reversed(ids[:limit]):
@@ -87,7 +88,8 @@ def _selected_runs(
 
 
 def _text(control: Control, found: list[Call], *, ascii_only: bool) -> str:
-    again, values = replays.of_run(control, found), queued.large_results(control, found)
+    again = replays.of_run(control, found)
+    values = queued.large_results(control, found)
     reasons = waits.explain(control, found)
     return trace_text(
         found,
@@ -102,7 +104,8 @@ def _text(control: Control, found: list[Call], *, ascii_only: bool) -> str:
 def _show_documents(
     session: Session, control: Control, runs: list[list[Call]], *, is_list: bool
 ) -> None:
-    flags, every = session.flags, [call for found in runs for call in found]
+    flags = session.flags
+    every = [call for found in runs for call in found]
     if flags.output is OutputFormat.JSONL:
         show_lines(map(builtin, every), flags)
         return

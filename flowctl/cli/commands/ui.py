@@ -342,7 +342,8 @@ def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, s
 
     with session.control() as control, _port_in_use(place[1]):
         accounts.check_logins_possible(control)
-        command, environment = _command([*words, "--remote"]), _environment(session)
+        command = _command([*words, "--remote"])
+        environment = _environment(session)
         serve_all(command, environment, Options(*place), control, on_ready)
 
 

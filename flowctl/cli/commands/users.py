@@ -161,7 +161,8 @@ def update(
     session = session_of(ctx)
     with session.control() as control:
         before = accounts.find(control, name)
-        added, removed = set(grant or ()), set(revoke or ())
+        added = set(grant or ())
+        removed = set(revoke or ())
         account = replace(
             before,
             role=role or (Role.CALLER if socket else before.role),
@@ -254,7 +255,8 @@ def _hand_over(
     session: Session, account: Account, context: Context, place: str, command: str = "import"
 ) -> None:
     """Print the URLs with the password, or write them to a new file; `command` stores them as a context."""
-    flags, name = session.flags, account.name
+    flags = session.flags
+    name = account.name
     is_daemon = account.role in DAEMONS
     if flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME) and not place:
         document = {"version": VERSION, "kind": "account", **builtin(account)}

@@ -53,7 +53,8 @@ def versions(
     """
     session = session_of(ctx)
     with session.control() as control:
-        place, now = service.address(control, name), control.clock.now()
+        place = service.address(control, name)
+        now = control.clock.now()
         found = service.list_versions(control, place.network, place.processor, limit)
         if not found:
             refuse_unknown(control, place.network)

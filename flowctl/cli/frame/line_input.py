@@ -22,7 +22,8 @@ class _Pipe(io.RawIOBase):
     """Reads a file descriptor, and lets its reader do other work instead of blocking."""
 
     def __init__(self, descriptor: int, on_idle: OnIdle) -> None:
-        self._descriptor, self._on_idle = descriptor, on_idle
+        self._descriptor = descriptor
+        self._on_idle = on_idle
 
     def readable(self) -> bool:
         """Return True."""

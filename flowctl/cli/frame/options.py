@@ -141,7 +141,8 @@ def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: b
     """
     changes: dict[str, Any] = {}
     for field in declared_fields(type(spec)):
-        present, value = getattr(spec, field.name), given.get(prefix + field.name)
+        present = getattr(spec, field.name)
+        value = given.get(prefix + field.name)
         if isinstance(present, Struct):
             changes[field.name] = with_given(present, given, f"{field.name}_")
         elif value is None:
@@ -170,7 +171,8 @@ def with_join(
     Raises:
         InvalidInput: the options contradict each other.
     """
-    field, join = given.get("join_field"), spec.join
+    field = given.get("join_field")
+    join = spec.join
     if by_run and field:
         raise InvalidInput("give --by-run or --join-by, not both")
     if choice is JoinChoice.NONE:

@@ -182,7 +182,8 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
 
     from flowctl.render.basics.yaml import to_yaml
 
-    head, is_empty = "", True
+    head = ""
+    is_empty = True
     for page in pages:
         if not head:
             head = to_yaml({"version": VERSION, "kind": page.kind}) + "items:"

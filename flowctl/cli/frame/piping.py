@@ -83,10 +83,13 @@ class _Flight:
     """Calls whose results are not printed yet, in the order of their lines."""
 
     def __init__(self, results: Results, control: Control, limit: float) -> None:
-        self._results, self._control, self._limit = results, control, limit
+        self._results = results
+        self._control = control
+        self._limit = limit
         self._calls: deque[tuple[PendingCall, float]] = deque()
         self._polled = 0.0
-        self.failed, self.has_streams = 0, False
+        self.failed = 0
+        self.has_streams = False
 
     def add(self, pending: PendingCall) -> None:
         self._calls.append((pending, self._control.clock.monotonic()))
@@ -142,11 +145,9 @@ def call_each(
     Raises:
         InvalidInput: a payload cannot be read; what was called before it is printed first.
     """
-    requester, flight, chosen = (
-        Requester(control),
-        _Flight(results, control, limit),
-        deque[Socket](),
-    )
+    requester = Requester(control)
+    flight = _Flight(results, control, limit)
+    chosen = deque[Socket]()
     flight.has_streams = any(map(streams.is_stream, target.sockets))
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):

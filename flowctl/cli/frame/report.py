@@ -49,10 +49,12 @@ def _listing_of(error: FlowError) -> str:
 def report_usage(error: Exception, words: Sequence[str]) -> int:
     """Print an error in the command line; return the exit code."""
     path = failed_command(error) or "flowctl"
-    message, remedy = error_message(error).rstrip("."), f"{path} --help"
+    message = error_message(error).rstrip(".")
+    remedy = f"{path} --help"
     message = re.sub("is not a valid int(eger)? range", "is not a number", message)
     if message.startswith("Missing argument 'KIND"):
-        message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
+        message = "which kind?"
+        remedy = f"{path} KIND, one of {', '.join(KINDS)}"
     _print_error("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
     return exit_codes.USAGE
 

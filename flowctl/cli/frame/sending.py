@@ -90,9 +90,11 @@ class _PayloadBatch:
     """Payloads that are read and not sent yet."""
 
     def __init__(self, sender: Sender, clock: Clock) -> None:
-        self._sender, self._clock = sender, clock
+        self._sender = sender
+        self._clock = clock
         self._payloads: list[Payload] = []
-        self._size, self._due = 0, 0.0
+        self._size = 0
+        self._due = 0.0
 
     def add(self, payload: Payload) -> None:
         if not self._payloads:
@@ -109,7 +111,9 @@ class _PayloadBatch:
         return None
 
     def flush(self) -> None:
-        payloads, self._payloads, self._size = self._payloads, [], 0
+        payloads = self._payloads
+        self._payloads = []
+        self._size = 0
         if payloads:
             self._sender.send(payloads)
 

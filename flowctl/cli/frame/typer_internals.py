@@ -73,7 +73,8 @@ def _correct_help(kind: Any) -> None:
 
     They lose that of arguments with click 8.5, and some write `\[default: 1]` whenever Rich is installed.
     """
-    create, describe = kind.__init__, kind.get_help_record
+    create = kind.__init__
+    describe = kind.get_help_record
 
     def create_with_help(self: Any, **attributes: Any) -> None:
         create(self, **attributes)

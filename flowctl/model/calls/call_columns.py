@@ -34,7 +34,8 @@ CALL_COLUMNS = tuple(_column(name, _HINTS[name]) for name in Call.__struct_field
 def _constructor() -> Any:
     """Generate `call_of`, as dataclasses do: it passes the fields by position, three times as fast."""
     defaults = dict(zip(Call.__struct_fields__[::-1], Call.__struct_defaults__[::-1], strict=False))
-    keywords, values = [], []
+    keywords = []
+    values = []
     for name, _, is_optional, traits in CALL_COLUMNS:
         if Trait.FROM_MESSAGE in traits:
             values.append(f"message.{name}")

@@ -111,8 +111,11 @@ class _Decision:
     def __init__(
         self, tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing], *, is_final: bool
     ) -> None:  # fmt: skip
-        self._tickets, self._message, self._call = tickets, message, call
-        self._reports, self._is_final = reports, is_final
+        self._tickets = tickets
+        self._message = message
+        self._call = call
+        self._reports = reports
+        self._is_final = is_final
         self._collectors = collectors = tickets.collectors
         self._handled = {name for report in reports for name in collectors.reach(report.queue)}
         awaiting = tickets.awaiting()
@@ -123,7 +126,8 @@ class _Decision:
         self.waiting = self._waiting(self._concerned)
 
     def aftermath(self) -> Aftermath:
-        concerned, waiting = self._concerned, self.waiting
+        concerned = self._concerned
+        waiting = self.waiting
         given = {
             name: branch(ticket, 0, 1, FAILED_HERE)
             for name, ticket in self._tickets.carried.items()

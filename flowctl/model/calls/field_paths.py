@@ -223,7 +223,8 @@ def _search(
     stored: list[StoredField],
 ) -> Scalar | None:
     """Return the first field that a path can mean; add the unread ones before it to `stored`."""
-    steps, body = parse(path), msgspec.Raw(value.body)
+    steps = parse(path)
+    body = msgspec.Raw(value.body)
     try:
         if value.content_type == ARGUMENTS:
             places = _in_arguments(body, steps, parameters)
@@ -356,7 +357,8 @@ def _field_reader(steps: Steps) -> Callable[[msgspec.Raw], Scalar | None] | None
     for step in reversed(steps):
         fields = [("field", kind, None), ("reference", _Absent, None)]
         kind = msgspec.defstruct("Level", fields, rename={"field": step, "reference": KEY})
-    decode, pick = decoding.json_decoder(kind).decode, attrgetter(".".join(["field"] * len(steps)))
+    decode = decoding.json_decoder(kind).decode
+    pick = attrgetter(".".join(["field"] * len(steps)))
     return lambda body: pick(decode(body))
 
 

@@ -56,7 +56,8 @@ def differences(before: Outputs, after: Outputs) -> Iterator[FieldDifference]:
         if aspect := _aspect(old, new):
             yield FieldDifference(place, aspect, old, new)
         elif isinstance(old, dict | list):
-            ours, theirs = dict(children(old)), dict(children(new))
+            ours = dict(children(old))
+            theirs = dict(children(new))
             pending += [
                 ((*place, step), ours.get(step, _MISSING), theirs.get(step, _MISSING))
                 for step in reversed({**ours, **theirs})
@@ -122,7 +123,8 @@ def _cause(difference: FieldDifference) -> tuple[FieldPlace, str]:
 
 def _change(difference: FieldDifference, kind: str, varies: bool, hide: Hide) -> FieldChange:
     place, aspect, old, new = difference
-    before, after = hide(_text(old)), hide(_text(new))
+    before = hide(_text(old))
+    after = hide(_text(new))
     if aspect == _LENGTH:
         before, after = (
             f"{plural(len(items), 'item')} {text}" for items, text in ((old, before), (new, after))

@@ -38,7 +38,9 @@ class Scatter:
     ) -> None:
         """`plugs` are those that it may use; if it `is_directed`, a value has chosen one of its `forking_plugs`."""
         collectors = tickets.collectors
-        self._given, self._sender, self._socket_id = tickets, sender, socket_id
+        self._given = tickets
+        self._sender = sender
+        self._socket_id = socket_id
         self._mark = "" if is_directed else generator_mark(socket_id)
         whole = collectors.joins_of_lists(collectors.gathers_of(socket_id))
         if is_directed:  # the arguments of a join are then different values

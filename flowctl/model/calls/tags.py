@@ -169,7 +169,8 @@ def input_rows(
     socket: Socket, inputs: Sequence[tuple[Message, Value]], parameters: Sequence[Argument]
 ) -> list[TagRow]:
     """Return the rows for the paths of a socket; `parameters` are those of its task."""
-    network, place = socket.network, socket.name
+    network = socket.network
+    place = socket.name
     return [
         (message.run_id, name, "", canonical(field), network, place, message.id)
         for name, path in socket.spec.tags.items()

@@ -143,7 +143,8 @@ class Tickets:
     def of(cls, collectors: Collectors, queue: str, entries: Sequence[Gather]) -> Tickets:
         """Return the tickets among the `gathers` of a message in a queue, or of a complete join."""
         carried: dict[str, Gather] = {}
-        surplus, others = [], []
+        surplus = []
+        others = []
         for entry in entries:
             name = entry.collector if entry.socket else entry.generator
             if name not in collectors.by_name:
@@ -316,7 +317,8 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
             by_name[name].append(_without_position(ticket, mark) if mark else ticket)
         if ended_generator and tickets.scatters != scatters:
             scatters = tuple(entry for entry in scatters if entry in tickets.scatters)
-    carried, surplus = {}, []
+    carried = {}
+    surplus = []
     for name, parts in by_name.items():
         carried[name], *others = sorted(_merge(parts), key=_preference)
         surplus += [(name, ticket) for ticket in others]

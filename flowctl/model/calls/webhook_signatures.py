@@ -88,10 +88,12 @@ def _claim(scheme: Scheme, headers: Headers) -> _Claim:
         time = next(iter(_values(items, "t=")), "")
         return _Claim(_values(items, "v1="), f"{time}.", time)
     if scheme is Scheme.SLACK:
-        items, time = [header("X-Slack-Signature")], header("X-Slack-Request-Timestamp")
+        items = [header("X-Slack-Signature")]
+        time = header("X-Slack-Request-Timestamp")
         return _Claim(_values(items, "v0="), f"v0:{time}:", time)
     headers = with_standard_names(headers)
-    items, time = header("webhook-signature").split(), header("webhook-timestamp")
+    items = header("webhook-signature").split()
+    time = header("webhook-timestamp")
     return _Claim(_values(items, "v1,"), f"{header('webhook-id')}.{time}.", time)
 
 

@@ -118,7 +118,8 @@ def percentiles(durations: Mapping[int, int], ranks: Iterable[int]) -> list[floa
     >>> [round(seconds, 1) for seconds in found]
     [0.2, 0.2, 3.0]
     """
-    buckets, total = iter(sorted(durations.items())), sum(durations.values())
+    buckets = iter(sorted(durations.items()))
+    total = sum(durations.values())
     found: list[float | None] = []
     bucket = seen = 0
     for rank in ranks:

@@ -29,7 +29,8 @@ class SideTotals(Struct):
 
 def sum_of(sides: Iterable[SideTotals]) -> SideTotals:
     """Return the totals of several sockets."""
-    total, durations = SideTotals(), Counter[int]()
+    total = SideTotals()
+    durations = Counter[int]()
     for side in sides:
         total.calls += side.calls
         total.failed += side.failed

@@ -56,7 +56,8 @@ def _term(term: str, position: int) -> str:
     found = _RANGE.fullmatch(term)
     if found is None:
         return term
-    start, end = _number(found[1], position), _number(found[2], position)
+    start = _number(found[1], position)
+    end = _number(found[2], position)
     if start is None or end is None or start <= end:
         return term
     cycle = _CYCLES[position]
@@ -65,7 +66,8 @@ def _term(term: str, position: int) -> str:
 
 
 def _number(word: str, position: int) -> int | None:
-    cycle, names = _CYCLES[position], {_MONTH: _MONTHS, _WEEKDAY: _WEEKDAYS}.get(position, ())
+    cycle = _CYCLES[position]
+    names = {_MONTH: _MONTHS, _WEEKDAY: _WEEKDAYS}.get(position, ())
     if word.upper() in names:
         return cycle[names.index(word.upper())]
     is_sunday = position == _WEEKDAY and word == "7"

@@ -75,7 +75,8 @@ def entries(snapshot: str, read: ReadBlobs) -> dict[str, StoredFile]:
     found: dict[str, StoredFile] = {}
     level = {"": snapshot}
     while level:
-        blobs, below = read(set(level.values())), {}
+        blobs = read(set(level.values()))
+        below = {}
         for prefix, digest in level.items():
             for name, entry in folder_entries(blobs[digest]).items():
                 found[prefix + name] = entry

@@ -46,7 +46,8 @@ def waiting_cycle(
 
 def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:
     """Return a socket and all sockets that its values can reach."""
-    found, waiting = {socket}, [socket]
+    found = {socket}
+    waiting = [socket]
     while waiting:
         here = waiting.pop()
         new = {plug.target for plug in plugs if plug.source == here} - found

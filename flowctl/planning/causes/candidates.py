@@ -222,7 +222,8 @@ class InputFields:
         return [family for path in paths for family in self._of_field(path, failed)]
 
     def _of_field(self, path: FieldPlace, failed: int) -> Iterator[Family]:
-        name, found = path_text(path, any_index=True), self._fields[path]
+        name = path_text(path, any_index=True)
+        found = self._fields[path]
         about = CallCondition("input", name, "=")
         scalars = [pair for pair in found if isinstance(pair[0], str | int | float)]
         yield from _values(about, scalars, failed)

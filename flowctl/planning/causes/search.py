@@ -50,7 +50,8 @@ class CauseSearch:
     """The search among calls of which those in the set `failed` failed; `runs` has the run of each."""
 
     def __init__(self, families: Sequence[Family], failed: int, runs: Sequence[str]) -> None:
-        self._families, self._failed = families, failed
+        self._families = families
+        self._failed = failed
         self._open = (1 << len(runs)) - 1
         """The calls that no cause has selected."""
         self._least = max(LEAST_CALLS, _LEAST_SHARE * failed.bit_count())
@@ -84,7 +85,8 @@ class CauseSearch:
     def _best(self, pool: Sequence[Candidate]) -> Combination:
         """Return the significant combination with the highest score; empty if there is none."""
         best: Combination = ()
-        best_score, beam = _NEEDED, [best]
+        best_score = _NEEDED
+        beam = [best]
         for _ in range(MOST_CONDITIONS):
             extended = [found for start in beam for found in self._extensions(start, pool)]
             extended.sort(key=itemgetter(0), reverse=True)
@@ -92,7 +94,8 @@ class CauseSearch:
             for score, parts in extended:
                 by_calls.setdefault(self._select(parts), parts)
                 if score > best_score and self._is_significant(parts):
-                    best_score, best = score, parts
+                    best_score = score
+                    best = parts
             beam = [*by_calls.values()][:_BEAM]
         return best
 
@@ -120,9 +123,12 @@ class CauseSearch:
 
     def _surprise(self, calls: int, among: int, least: float = LEAST_CALLS) -> float:
         """Return -log p of so many failures in a part of some calls; -inf if they are too few to matter."""
-        a, failed = (calls & self._failed).bit_count(), (among & self._failed).bit_count()
-        b, others = calls.bit_count() - a, among.bit_count() - failed
-        c, d = failed - a, others - b
+        a = (calls & self._failed).bit_count()
+        failed = (among & self._failed).bit_count()
+        b = calls.bit_count() - a
+        others = among.bit_count() - failed
+        c = failed - a
+        d = others - b
         if a < least or a * d <= _LEAST_ODDS * b * c:
             return -inf
         logs = self._log_factorials
@@ -166,7 +172,8 @@ class CauseSearch:
 
     def _named_by(self, error: str, parts: Combination, pool: Sequence[Candidate]) -> Combination:
         """Return a condition for the same calls whose value or field is a word of the error; else `parts`."""
-        calls, words = self._select(parts), set(re.findall(r"[\w@-]+", error))
+        calls = self._select(parts)
+        words = set(re.findall(r"[\w@-]+", error))
         for other in pool:
             about = other.condition
             word = about.field.rpartition(".")[2] if about.test == "missing" else about.value
@@ -181,7 +188,8 @@ class CauseSearch:
 
     def _alike(self, parts: Combination, pool: Sequence[Candidate]) -> tuple[CallCondition, ...]:
         """Return conditions about other things that select nearly the same failed and successful calls."""
-        calls, failed = self._select(parts), self._failed
+        calls = self._select(parts)
+        failed = self._failed
         seen = {(part.condition.subject, part.condition.field) for part in parts}
         found: list[CallCondition] = []
         for other in sorted(pool, key=lambda item: (item.calls & self._open ^ calls).bit_count()):

@@ -45,7 +45,8 @@ def conditions_text(conditions: Sequence[CallCondition]) -> str:
     parts = [_phrase(one) for one in ordered if one.subject != "time"]
     if times := [one for one in ordered if one.subject == "time"]:
         parts.append(("arrived", _period(times)))
-    phrases, before = [], ""
+    phrases = []
+    before = ""
     for verb, rest in parts:
         phrases.append(rest if verb == before else f"{verb} {rest}")
         before = verb
@@ -61,7 +62,8 @@ def _period(bounds: Sequence[CallCondition]) -> str:
 
 
 def _phrase(condition: CallCondition) -> tuple[str, str]:
-    test, value = condition.test, condition.value
+    test = condition.test
+    value = condition.value
     if condition.subject != "input":
         names = " or ".join(map(_literal, value if test == "in" else [value]))
         return "ran", f"{'on host' if condition.subject == 'host' else 'with version'} {names}"

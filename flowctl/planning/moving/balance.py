@@ -47,7 +47,8 @@ class Balance:
         self._movable = {name: self._count(self._candidates[name]) for name in self._slots}
         self._emptiest: dict[object, str] = {}
         for move in moves.values():
-            spec, before = layout.processor(move.source).spec, move.source.concurrency
+            spec = layout.processor(move.source).spec
+            before = move.source.concurrency
             leaving = spec.executors_for(before) - spec.executors_for(before - move.concurrency)
             self._add(move.source.agent, -leaving)
 
@@ -88,7 +89,8 @@ class Balance:
 
     def _target(self, source: Deployment) -> str:
         """Return the emptiest agent that may receive an executor of a deployment; empty if there is none."""
-        spec, capacity = self._layout.processor(source).spec, self._layout.capacity
+        spec = self._layout.processor(source).spec
+        capacity = self._layout.capacity
         failed = frozenset(self._targets.failures(owner_of(source)))
         kind = constraint_of(spec), spec.resources, failed
         if kind not in self._emptiest:
@@ -99,7 +101,8 @@ class Balance:
 
     def _rank(self, choice: _Choice) -> tuple[int, bool, bool, Key]:
         """Prefer to spread a processor, then one without long calls, then an idle one."""
-        key, worker = owner_of(choice.source), self._layout.worker(choice.source)
+        key = owner_of(choice.source)
+        worker = self._layout.worker(choice.source)
         lead = self._layout.executors(choice.source) - self._layout.executors_on(key, choice.agent)
         has_long_call = bool(worker and worker.call_report and worker.call_report.long_calls)
         return -lead, has_long_call, bool(worker and worker.busy), key

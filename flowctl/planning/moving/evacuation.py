@@ -54,7 +54,8 @@ class Evacuation:
             yield move
 
     def _must_wait(self, source: Deployment) -> bool:
-        key, spec = owner_of(source), self._layout.processor(source).spec
+        key = owner_of(source)
+        spec = self._layout.processor(source).spec
         return key in self._moves or (key in self._layout.ending and is_serial(spec))
 
     def _place(self, source: Deployment) -> Mapping[str, int]:
@@ -78,7 +79,8 @@ class Evacuation:
         return placed
 
     def _hosts(self, source: Deployment) -> tuple[Host, ...]:
-        key, layout = owner_of(source), self._layout
+        key = owner_of(source)
+        layout = self._layout
         own = {item.agent: layout.executors(item) for item in layout.active[key]}
         usable = self._targets.open - self._targets.failures(key).keys()
         hosts = layout.capacity.hosts(layout.processor(source).spec, own)

@@ -128,7 +128,8 @@ def resume_standbys(layout: Layout, changing: Set[Key]) -> Iterator[Resume]:
         for deployment in deployments:
             if deployment.requested_status is not Desired.PAUSED:
                 continue
-            key, processor = owner_of(deployment), layout.processor(deployment)
+            key = owner_of(deployment)
+            processor = layout.processor(deployment)
             must_wait = key in changing or (key in layout.ending and is_serial(processor.spec))
             if processor.requested_status is Desired.RUNNING and not must_wait:
                 yield Resume(**place_of(deployment))

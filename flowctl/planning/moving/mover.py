@@ -71,9 +71,11 @@ class Mover:
         return MovingPlan(placement=placement, begun=begun, staying=tuple(staying))
 
     def _follow_goals(self, layout: Layout, now: float) -> None:
-        before, self._goals = self._goals, {}
+        before = self._goals
+        self._goals = {}
         for key, processor in layout.processors.items():
-            goal, known = one.goal_of(processor), before.get(key)
+            goal = one.goal_of(processor)
+            known = before.get(key)
             self._goals[key] = known if known and known[0] == goal else (goal, now)
 
     def _plan_usual(self, layout: Layout) -> PlacementPlan:
@@ -146,12 +148,14 @@ class Mover:
             (layout.agents[item.agent].receipt, item.id, reason): (item, reason)
             for item, reason in staying
         }
-        before, self._reported = self._reported, set(found)
+        before = self._reported
+        self._reported = set(found)
         return [entry for identity, entry in found.items() if identity not in before]
 
     def _is_steady(self, layout: Layout, key: Key, now: float) -> bool:
         """Return whether a processor serves as desired, and nothing else changes it."""
-        processor, deployments = layout.processors[key], layout.active[key]
+        processor = layout.processors[key]
+        deployments = layout.active[key]
         if processor.rollout or key in layout.ending or now - self._goals[key][1] < self._delay:
             return False
         if sum(item.concurrency for item in deployments) != target_concurrency(processor):

@@ -97,7 +97,8 @@ class Targets:
 
     def record_failure(self, layout: Layout, move: Move, reason: str) -> None:
         """Keep a processor away from the target of a move, for longer after each attempt."""
-        agent, failures = move.arrival.agent, self._failures.setdefault(move.key, {})
+        agent = move.arrival.agent
+        failures = self._failures.setdefault(move.key, {})
         attempts = failures[agent].attempts + 1 if agent in failures else 1
         until = self._now + _RETRIES.delay(attempts)
         version = layout.processors[move.key].version

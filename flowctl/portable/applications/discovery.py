@@ -118,7 +118,8 @@ def _watch_variables() -> set[str]:
     names: set[str] = set()
     listed: dict[int, str] = {}
     environ: Any = type(os.environ)
-    get, iterate = environ.__getitem__, environ.__iter__
+    get = environ.__getitem__
+    iterate = environ.__iter__
 
     def watched_get(self: object, name: Any) -> Any:
         if isinstance(name, str) and id(name) not in listed:
@@ -129,7 +130,8 @@ def _watch_variables() -> set[str]:
         for name in iterate(self):  # each is a new object
             yield listed.setdefault(id(name), name)
 
-    environ.__getitem__, environ.__iter__ = watched_get, watched_iterate
+    environ.__getitem__ = watched_get
+    environ.__iter__ = watched_iterate
     return names
 
 
@@ -149,7 +151,8 @@ def _watch_files() -> set[str]:
 def _watch_imports() -> set[str]:
     """Return the set that gets the modules that the project imports; what libraries try does not count."""
     names: set[str] = set()
-    original, folder = builtins.__import__, os.path.join(os.getcwd(), "")
+    original = builtins.__import__
+    folder = os.path.join(os.getcwd(), "")
 
     def watched(name: str, *arguments: Any, **options: Any) -> Any:
         is_absolute = arguments[3:] == (0,) and isinstance(arguments[0], dict)

@@ -188,7 +188,8 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
 
     def _reply(self, ticket: str, worker: str, reply: Any) -> Any:
         content_type, encoding, body = serialization.dumps({worker: reply}, "json")
-        headers, properties = {"ticket": ticket}, {"delivery_tag": worker}
+        headers = {"ticket": ticket}
+        properties = {"delivery_tag": worker}
         return self.prepare_message(body, 0, content_type, encoding, headers, properties)
 
     def basic_consume(self, queue: str, *others: Any, **named: Any) -> Any:

@@ -99,11 +99,13 @@ def _some(names: Sequence[str]) -> str:
 
 def _settings(app: Any) -> Iterator[tuple[str, str]]:
     """Yield the settings that differ from Celery's defaults, in whichever spelling they were set."""
-    conf, prefix = app.conf, f"{app.namespace}_".lower() if app.namespace else ""
+    conf = app.conf
+    prefix = f"{app.namespace}_".lower() if app.namespace else ""
     given = (str(key).lower() for key in conf)
     names = {key[len(prefix) :] if key.startswith(prefix) else key for key in given}
     for name in sorted({*DEFAULTS, *(name for name in names if name.startswith(_FAMILIES))}):
-        value, effect = conf.get(name), effect_of(name, support.SETTINGS)
+        value = conf.get(name)
+        effect = effect_of(name, support.SETTINGS)
         if name == "broker_transport_options":
             value = {key: option for key, option in (value or {}).items() if key not in _OPTIONS}
         is_kept = effect in support.OF_OWN_BACKEND and beat.other_backend(app)
@@ -161,7 +163,8 @@ def _schedulers(app: Any) -> Iterator[tuple[str, list[str]]]:
 
 def _queues(app: Any) -> Iterator[tuple[str, list[str]]]:
     # Celery sends to the queues on its default exchange by their names.
-    queues, default = app.amqp.queues, app.amqp.default_exchange.name
+    queues = app.amqp.queues
+    default = app.amqp.default_exchange.name
     yield "broadcast queues", [q.alias for q in queues.values() if isinstance(q, Broadcast)]
     plain = [queue for queue in queues.values() if not isinstance(queue, Broadcast)]
     bound = [(part.exchange, part.routing_key) for q in plain for part in (q, *q.bindings)]

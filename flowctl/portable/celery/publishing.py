@@ -96,11 +96,13 @@ def task_message(
     message: dict[str, Any], queue: str, app: Any, parameters: tuple[str, ...]
 ) -> TaskMessage:
     """Return the task in a message of protocol 2, as `Channel.prepare_message` returns it."""
-    headers, properties = message["headers"], message["properties"]
+    headers = message["headers"]
+    properties = message["properties"]
     for name in _IDS:
         if not isinstance(headers.get(name), _TEXT):  # such as a `uuid.UUID`
             headers[name] = str(headers[name])
-    entry, number = pack_headers(headers), properties["priority"]
+    entry = pack_headers(headers)
+    number = properties["priority"]
     delivery = {**properties["delivery_info"], "priority": number}
     entry["delivery"] = {name: value for name, value in delivery.items() if value not in (None, "")}
     if given := {name: properties[name] for name in _PROPERTIES if properties.get(name)}:

@@ -96,7 +96,8 @@ def _is_json(value: Any) -> bool:
 
 def _keys_of(app: Any, entry: Any) -> dict[str, Any]:
     """Return the keys with which a socket runs an entry."""
-    task, args = app.tasks[entry.task], entry.args or ()
+    task = app.tasks[entry.task]
+    args = entry.args or ()
     options = {**task._get_exec_options(), **entry.options}  # noqa: SLF001
     with suppress(Exception):  # discovery reports a router that fails
         options = app.amqp.router.route(options, task.name, args, entry.kwargs, task)
@@ -132,8 +133,10 @@ def times_of(times: Any) -> dict[str, Any] | None:
 def _cron(times: Any) -> str:
     # A leading * makes cron run by the elapsed time when the clock changes, which suits only "every hour".
     is_hourly = len(times.hour) == 24
-    minute, hour = _field(times.minute, 0, 59, is_hourly), _field(times.hour, 0, 23, is_hourly)
-    day, month = _field(times.day_of_month, 1, 31), _field(times.month_of_year, 1, 12)
+    minute = _field(times.minute, 0, 59, is_hourly)
+    hour = _field(times.hour, 0, 23, is_hourly)
+    day = _field(times.day_of_month, 1, 31)
+    month = _field(times.month_of_year, 1, 12)
     weekday = _field(times.day_of_week, 0, 6, False)
     weekday = "*" if weekday == "0-6" else weekday if day == "*" else f"+{weekday}"
     return f"{minute} {hour} {day} {month} {weekday}"

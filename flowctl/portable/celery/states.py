@@ -154,10 +154,12 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
                 stored["result"] = self.value(other.result, other.result_type)
         if record.result_type and record.result != NO_RESULT.decode():
             details = stored if record.state == DETAILS else {}
-            state, result = states.SUCCESS, self.value(record.result, record.result_type)
+            state = states.SUCCESS
+            result = self.value(record.result, record.result_type)
         elif record.error and record.state not in states.READY_STATES:
             kind, _, message = record.error.partition(": ")
-            details, result = {}, exception_of(kind, message)
+            details = {}
+            result = exception_of(kind, message)
             state = states.REVOKED if kind in _REVOKED else states.FAILURE
         elif record.state == DETAILS:  # of a result that is not recorded
             return None
@@ -226,7 +228,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         """
         ids = iter(list(waiting))
         while portion := list(islice(ids, _PORTION)):
-            metas, has_news = self._metas(portion), False
+            metas = self._metas(portion)
+            has_news = False
             for task_id in filter(metas.__contains__, portion):
                 meta = metas[task_id]
                 if meta["status"] in states.READY_STATES:

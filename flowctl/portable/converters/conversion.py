@@ -76,7 +76,8 @@ class _Compiler:
 
     def compile(self, hint: Any, variables: dict[Any, Converter]) -> Converter:
         """Return the converter of a type; `variables` has those of its type variables."""
-        origin, parts = typing.get_origin(hint) or hint, typing.get_args(hint)
+        origin = typing.get_origin(hint) or hint
+        parts = typing.get_args(hint)
         if isinstance(hint, typing.TypeVar):
             return variables.get(hint) or self.compile(hint.__bound__ or Any, {})
         if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
@@ -204,7 +205,8 @@ def _items(convert: Callable[[Any], Any], values: Any) -> list[Any]:
 
 
 def _list(cls: type, item: Converter) -> Converter:
-    name, is_set = f"{cls.__name__}[{item.name}]", cls in (set, frozenset)
+    name = f"{cls.__name__}[{item.name}]"
+    is_set = cls in (set, frozenset)
 
     def dump(value: Any) -> list[Any]:
         if type(value) is not cls and not _has_items(value):
@@ -240,7 +242,8 @@ def _has_items(value: Any) -> bool:
 
 def tuple_of(parts: list[Converter]) -> Converter:
     """Return the converter of a tuple with these items."""
-    name, size = f"tuple[{', '.join(part.name for part in parts)}]", len(parts)
+    name = f"tuple[{', '.join(part.name for part in parts)}]"
+    size = len(parts)
 
     def convert(steps: list[Any], value: Any) -> list[Any]:
         if not isinstance(value, (list, tuple)) or len(value) != size:
@@ -258,13 +261,15 @@ def tuple_of(parts: list[Converter]) -> Converter:
         items = [part.schema(definitions) for part in parts]
         return {"type": "array", "prefixItems": items, "minItems": size, "maxItems": size}
 
-    dumps, loads = [part.dump for part in parts], [part.load for part in parts]
+    dumps = [part.dump for part in parts]
+    loads = [part.load for part in parts]
     return Converter(name, lambda v: convert(dumps, v), lambda v: tuple(convert(loads, v)), schema)
 
 
 def _mapping(cls: Any, keys: Converter, values: Converter) -> Converter:
     name = f"dict[{keys.name}, {values.name}]"
-    dump_key, load_key = partial(_dump_key, keys), partial(_load_key, keys)
+    dump_key = partial(_dump_key, keys)
+    load_key = partial(_load_key, keys)
     arriving = cls if cls is collections.OrderedDict else dict
 
     def dump(value: Any) -> Any:
@@ -298,7 +303,8 @@ def _members(
 ) -> dict[Any, Any]:
     if type(value) is not dict and not isinstance(value, abc.Mapping):
         raise expected(name, value)
-    found, key = {}, None
+    found = {}
+    key = None
     try:
         for key, item in value.items():
             found[by_key(key)] = by_value(item)

@@ -136,7 +136,8 @@ class _Record:
 
 def convert_each(values: dict[str, Any], steps: Any) -> dict[str, Any]:
     """Return the values of an object, each converted by the function that `steps` has for its name."""
-    found, name = {}, ""
+    found = {}
+    name = ""
     try:
         for name, value in values.items():
             found[name] = steps[name](value)
@@ -155,7 +156,9 @@ def check_subclass(value: Any, cls: Any) -> None:
     """Refuse a value that is of another class, or that would lose something as an instance of this one."""
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
-    own, base, known = type(value).__name__, cls.__name__, field_names(cls)
+    own = type(value).__name__
+    base = cls.__name__
+    known = field_names(cls)
     if lost := [name for name in field_names(type(value)) if name not in known]:
         # Models ignore unknown fields, so the base class would take the JSON of both.
         union = f"{base} | {own}" if dataclasses.is_dataclass(cls) else f"{own} | {base}"

@@ -208,7 +208,8 @@ def _decimal(cls: type) -> Converter:
             )
         return number
 
-    form, schema = 'a decimal number such as "19.99"', {"format": "decimal", "examples": ["19.99"]}
+    form = 'a decimal number such as "19.99"'
+    schema = {"format": "decimal", "examples": ["19.99"]}
     return _text(cls, str, read, form, schema, reads=(int, float))
 
 
@@ -271,7 +272,8 @@ def _bytes(cls: type) -> Converter:
     def write(value: Any) -> str:
         return base64.b64encode(value).decode()
 
-    accepts, schema = (bytes, bytearray, memoryview), {"contentEncoding": "base64"}
+    accepts = (bytes, bytearray, memoryview)
+    schema = {"contentEncoding": "base64"}
     return _text(cls, write, read, "bytes as base64", schema, accepts=accepts, reads=(bytes,))
 
 

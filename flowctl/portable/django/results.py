@@ -71,7 +71,8 @@ def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:
     options["run_after"] = _time(entry.get("run_after"))
     if any(getattr(task, name) != option for name, option in options.items()):
         task = replace(task, **options)
-    attempts, started_at = [Attempt(*fields) for fields in state.attempts], _time(state.started_at)
+    attempts = [Attempt(*fields) for fields in state.attempts]
+    started_at = _time(state.started_at)
     result = base.TaskResult(
         task=task,
         id=call_id,

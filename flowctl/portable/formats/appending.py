@@ -57,7 +57,8 @@ def _content(file: BinaryIO, path: str, make: Callable[[Lines], str], encoding: 
         file.seek(0)
         return charsets.lines(file, path, encoding)
 
-    text, start = make(lines), os.pread(file.fileno(), 4, 0)
+    text = make(lines)
+    start = os.pread(file.fileno(), 4, 0)
     size = os.fstat(file.fileno()).st_size
     last = os.pread(file.fileno(), 4, max(size - 4, 0))
     ends = tuple(charsets.encode(end, start, encoding, appended=True) for end in "\r\n")
@@ -88,7 +89,8 @@ def _write(file: int, content: bytes) -> None:
 def _open_journal(path: str, file: int) -> Iterator[_Journal | None]:
     folder, name = os.path.split(os.path.realpath(path))
     place = os.path.join(folder, f".{name}.flowctl")
-    flags, journal = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, None
+    flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
+    journal = None
     with ExitStack() as opened:
         try:
             number = os.open(place, flags, os.fstat(file).st_mode & 0o666)
@@ -104,7 +106,8 @@ class _Journal:
     """The journal of a locked file; both are descriptors."""
 
     def __init__(self, journal: int, file: int) -> None:
-        self._journal, self._file = journal, file
+        self._journal = journal
+        self._file = file
 
     def has(self, digest: bytes) -> bool:
         """Return whether a write was finished, and its bytes are still at their place."""

@@ -36,7 +36,9 @@ class Undecodable(ValueError):
             (remedy for magic, remedy in _BINARY.items() if start.startswith(magic)),
             f"save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8 {name}",
         )
-        self.name, self.line, self.column = name, line, column
+        self.name = name
+        self.line = line
+        self.column = column
         super().__init__(f"{name}:{line}:{column}: {self.reason}; {self.remedy}")
 
 

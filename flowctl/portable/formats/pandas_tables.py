@@ -52,7 +52,8 @@ def to_frame(table: Any) -> Any:
     if _NOTES not in (table.schema.metadata or {}):
         return table.to_pandas().copy()
     about = json.loads(table.schema.metadata[_NOTES])
-    stored, width = list(map(_decode, table.columns, about["notes"])), about["width"]
+    stored = list(map(_decode, table.columns, about["notes"]))
+    width = about["width"]
     labels = pa.ipc.open_stream(base64.b64decode(about["labels"])).read_all().columns
     index = _index(stored[width:], about["index"])
     frame = pd.DataFrame(dict(enumerate(stored[:width])), index=range(len(index)), copy=True)

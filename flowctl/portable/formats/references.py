@@ -96,10 +96,12 @@ def split_list(reference: Reference, size: int) -> list[Reference] | None:
     >>> [part["items"] for part in split_list({"type": "list", "shape": [5], "size": 50}, 2)]
     [[0, 2], [2, 4], [4, 5]]
     """
-    shape, items = reference.get("shape"), reference.get("items", [0])
+    shape = reference.get("shape")
+    items = reference.get("items", [0])
     if reference["type"] != "list" or not (_are_counts(shape) and _are_counts(items)):
         return None
-    count, first = reference["shape"][0], items[0]
+    count = reference["shape"][0]
+    first = items[0]
     if count > reference["size"]:
         return None
     spans = ((start, min(size, count - start)) for start in range(0, count, size))

@@ -171,7 +171,8 @@ def layout(lines: Callable[[], Iterator[str]], name: str, separator: str = "") -
 
 def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -> Layout | None:
     """Return the layout whose separator makes columns of the header, and rows of one length below it."""
-    ranked, errors = [], []
+    ranked = []
+    errors = []
     for mark in marks:
         try:
             found, is_ragged = _candidate(lines, name, mark)
@@ -207,11 +208,13 @@ def _candidate(
     title = _title(records, name)
     if not records:
         return Layout(separator, []), False
-    names, trims = records[title].cells, False
+    names = records[title].cells
+    trims = False
     if len(names) > 1 and all(cell[:1] == " " for cell in names[1:]):
         trimmed = sample(trims=True)
         if trimmed[title].cells != names:  # else the spaces are in quotes
-            records, trims = trimmed, True
+            records = trimmed
+            trims = True
     is_ragged = len({len(record.cells) for record in records[title:]}) > 1
     return Layout(separator, records[title].cells, records[title].line, trims), is_ragged
 

@@ -44,7 +44,8 @@ class ValueWriter:
     """Writes one value; without a folder, all of it is in the body. Files are named by their ID."""
 
     def __init__(self, folder: str = "", owner: str = "") -> None:
-        self._folder, self._owner = folder, owner
+        self._folder = folder
+        self._owner = owner
         self._encode = json.JSONEncoder(default=self._reference, **_COMPACT).encode
         self._parts: dict[int, Reference] = {}
         """By the identity of the object, which is written once however often it is encoded."""
@@ -247,7 +248,8 @@ def _offsets(path: str) -> array[int]:
 
 
 def _boundaries(text: str) -> Iterator[int]:
-    scan, gap = json.JSONDecoder().raw_decode, re.compile(r"[,\s]*").match
+    scan = json.JSONDecoder().raw_decode
+    gap = re.compile(r"[,\s]*").match
     position = 1
     while True:
         position = gap(text, position).end()  # type: ignore[union-attr]

@@ -124,7 +124,8 @@ def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     if value.closed:
         raise ValueError("the file is closed; return it while it is open, or return its Path")
     is_text = isinstance(value.read(0), str)
-    position, is_empty = _position(value), True
+    position = _position(value)
+    is_empty = True
     try:
         while block := value.read(_BLOCK):
             file.write(block.encode() if is_text else block)

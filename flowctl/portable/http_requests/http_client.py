@@ -60,7 +60,8 @@ def request(
         raise ValueError(f"invalid timeout {timeout!r}: expected a positive number of seconds")
     name = f"{method} {name or address(url)}"
     repeatable = repeatable or method in IDEMPOTENT
-    deadline, sent = time.monotonic() + timeout, dict(headers or {})
+    deadline = time.monotonic() + timeout
+    sent = dict(headers or {})
     has_run = False
     for _ in range(_REDIRECTS + 1):
         try:
@@ -76,7 +77,9 @@ def request(
             is_safe = repeatable or (response.status in _NOT_PROCESSED and not has_run)
             raise _refusal(name, response, is_safe)
         if response.status == 303 and method != "HEAD":  # processed; the result is elsewhere
-            method, body, has_run = "GET", None, True
+            method = "GET"
+            body = None
+            has_run = True
             sent = {k: v for k, v in sent.items() if not k.lower().startswith("content-")}
         url, sent, name = _redirect(url, response, sent, name)
     raise ValueError(f"{name}: more than {_REDIRECTS} redirects")
@@ -155,7 +158,8 @@ def _retry_after(response: Response) -> float:
     value = str(response.headers.get("Retry-After", "")).strip()
     with suppress(ValueError):
         return float(value)
-    until, now = parsedate_tz(value), parsedate_tz(response.headers.get("Date", ""))
+    until = parsedate_tz(value)
+    now = parsedate_tz(response.headers.get("Date", ""))
     return mktime_tz(until) - (mktime_tz(now) if now else time.time()) if until else 0.0
 
 
@@ -203,7 +207,8 @@ def json_of(response: Response, name: str) -> Any:
 
 def download(url: str) -> Any:
     """Return the object of a data processor: JSON as its value, CSV as rows, else text or bytes."""
-    response, name = request("GET", url, timeout=300.0), address(url)
+    response = request("GET", url, timeout=300.0)
+    name = address(url)
     if response.status in (206, 304):
         raise ValueError(f"GET {name}: status {response.status}: the content is not complete")
     content_type = response.headers.get_content_type()

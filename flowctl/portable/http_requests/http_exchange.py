@@ -62,7 +62,8 @@ def exchange(
         ValueError: the request is invalid, or the body of the response is too large or cannot be unpacked.
         NoResponse: the connection failed, or the response is late, malformed or incomplete.
     """
-    deadline, parts = time.monotonic() + timeout, split(url)
+    deadline = time.monotonic() + timeout
+    parts = split(url)
     connection, target, added = _route(parts, timeout, tls)
     sent = _fields(method, {"User-Agent": "flowctl", "Connection": "close", **added}, headers, body)
     was_sent = False
@@ -181,7 +182,8 @@ class _Incoming(io.RawIOBase):
     """The bytes of a socket until a deadline; a timeout of the socket would restart with each byte."""
 
     def __init__(self, connection: socket.socket, deadline: float) -> None:
-        self._connection, self._deadline = connection, deadline
+        self._connection = connection
+        self._deadline = deadline
         self.has_ended = False
 
     def readable(self) -> bool:
@@ -247,7 +249,8 @@ def _unpack(body: bytes, coding: str) -> bytes:
     if coding not in _WINDOW_BITS:
         raise ValueError(f"unsupported Content-Encoding {coding}; accept only gzip and deflate")
     for bits in _WINDOW_BITS[coding]:
-        rest, unpacked = body, bytearray()
+        rest = body
+        unpacked = bytearray()
         try:
             while rest:  # gzip may have several members
                 member = zlib.decompressobj(bits)

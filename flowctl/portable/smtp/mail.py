@@ -151,7 +151,8 @@ def deliver(server: MailServer, mail: Mail, *, skip_refused: bool = False) -> Re
         RuntimeError: it may have been delivered.
         ValueError: it was refused permanently.
     """
-    place, is_sending = f"{server.host}:{server.port}", False
+    place = f"{server.host}:{server.port}"
+    is_sending = False
     try:
         with closing(_connect(server)) as session:
             _log_in(session, server)

@@ -91,7 +91,8 @@ class Sender(Composable[P, R]):
     """Sends calls of a task, with options. Wrong arguments raise `TypeError`, and nothing is sent."""
 
     def __init__(self, task: Task[Any, Any], options: dict[str, Any]) -> None:
-        self._task, self._options = task, options
+        self._task = task
+        self._options = options
 
     def options(
         self,
@@ -234,7 +235,8 @@ class Task(Sender[P, R]):
     ) -> None:
         functools.update_wrapper(self, function)
         super().__init__(self, {})
-        self.app, self.takes_context = app, context
+        self.app = app
+        self.takes_context = context
         self.function: Callable[..., Any] = function
         self.name: str = name or function.__name__
         self.processor = processor
@@ -345,7 +347,8 @@ class App:
         broker: str = "",
         **options: Unpack[AppOptions],
     ) -> None:
-        self.name, self.urls = name, {"state": state, "broker": broker}
+        self.name = name
+        self.urls = {"state": state, "broker": broker}
         self.include = [include] if isinstance(include, str) else list(include)
         self.module: str = sys._getframe(1).f_globals.get("__name__", "")  # noqa: SLF001
         self.recipe_keys: dict[str, Any] = dict(options)

@@ -56,7 +56,8 @@ def run_task(
     Returns what the function does: a result, or a coroutine or generator that the caller must run to its end.
     For a batch, `context` is a list, and the hooks get its first item.
     """
-    function, arguments = task.function, [context] * task.takes_context + list(args)
+    function = task.function
+    arguments = [context] * task.takes_context + list(args)
     first = context[0] if isinstance(context, list) else context
     scopes = [_Scope(hook, first, wait) for hook in task.app.hooks.around_call]
     if not scopes:
@@ -82,7 +83,9 @@ class _Scope:
     def __init__(
         self, hook: Callable[[Any], Any], context: Any, wait: Callable[[Any], Any]
     ) -> None:
-        self._hook, self._context, self._wait = hook, context, wait
+        self._hook = hook
+        self._context = context
+        self._wait = wait
 
     def _open(self) -> bool:
         """Call the hook; return whether it is async."""

@@ -135,7 +135,8 @@ _installed: Dispatcher | None = None
 def install(dispatcher: Dispatcher | None) -> Dispatcher | None:
     """Send the calls of all tasks of this process to a dispatcher (None: the cluster); return the previous one."""
     global _installed
-    previous, _installed = _installed, dispatcher
+    previous = _installed
+    _installed = dispatcher
     return previous
 
 

@@ -53,7 +53,8 @@ class Signature:
         is_batch: bool = False,
         is_typed: bool = True,
     ) -> None:
-        self._is_batch, self._is_typed = is_batch, is_typed
+        self._is_batch = is_batch
+        self._is_typed = is_typed
         found = inspect.signature(function, **_FORMAT)
         inner = inspect.unwrap(function)
         self._names = getattr(inner, "__globals__", {})

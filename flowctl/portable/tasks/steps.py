@@ -74,7 +74,8 @@ def kept_arguments(arguments: Any) -> Any:
 
 def in_series(first: Part, second: Part) -> Series:
     """Return one series of both, so that a long chain is not nested."""
-    start, end = _as_series(first), _as_series(second)
+    start = _as_series(first)
+    end = _as_series(second)
     size = start.size + end.size
     depth = max(start.depth, end.depth)
     check_size(size)

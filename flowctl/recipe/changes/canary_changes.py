@@ -70,7 +70,9 @@ def obstacles(changes: Changes, names: Collection[str]) -> Iterator[str]:
 
 
 def _processor_obstacles(change: Change) -> Iterator[str]:
-    old, new, name = change.before, change.after, change.name
+    old = change.before
+    new = change.after
+    name = change.name
     assert isinstance(old, ProcessorSpec)
     assert isinstance(new, ProcessorSpec)
     if new.track is not Track.ALL:

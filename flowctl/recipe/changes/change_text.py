@@ -95,7 +95,8 @@ def _field(name: str, before: Any, after: Any) -> str:
         )
     if isinstance(before, dict) or isinstance(after, dict):
         return f"{name} {'removed' if isinstance(before, dict) else 'added'}"
-    old, new = _value(before), _value(after)
+    old = _value(before)
+    new = _value(after)
     if old == new or any(isinstance(text, str) and "\n" in text for text in (before, after)):
         return f"{name} changed"
     if not (old and new):

@@ -21,7 +21,8 @@ def free_names(names: Iterable[str], taken: Iterable[str]) -> dict[str, str]:
     >>> free_names(["parse", "parse-2"], ["parse"])
     {'parse': 'parse-3', 'parse-2': 'parse-2-3'}
     """
-    copied, used = set(names), set(taken)
+    copied = set(names)
+    used = set(taken)
     if not copied & used:
         return {name: name for name in sorted(copied)}
     used |= copied

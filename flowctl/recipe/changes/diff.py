@@ -111,7 +111,8 @@ def diff(old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
 
     Objects are removed before those that they depend on, and added after them.
     """
-    before, after = _objects(old), _objects(new)
+    before = _objects(old)
+    after = _objects(new)
     removed = sorted(before.keys() - after.keys(), key=lambda key: (-_ORDER[key[0]], key[1]))
     written = [key for key, spec in after.items() if before.get(key) != spec]
     changes = tuple(_change(key, before, after) for key in (*removed, *_in_order(written)))
@@ -176,7 +177,8 @@ def differences(
         (change.kind, change.name): (_alone(change.before), _alone(change.after))
         for change in parts
     }
-    old, new = _settings(before), _settings(after)
+    old = _settings(before)
+    new = _settings(after)
     found |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
     names = changes.names.items() if changes else ()
     formerly = {("processor", name): former for former, name in names}
@@ -204,7 +206,9 @@ def revert(
         Conflict: an object was changed later.
     """
     objects = {} if present is None else _objects(present.spec) | _settings(present)
-    before, changed, stale = dict(objects), tuple(changed), list[str]()
+    before = dict(objects)
+    changed = tuple(changed)
+    stale = list[str]()
     names = new_names(changed if again else reversed_differences(changed))
     formerly = {new: old for old, new in names.items()}
     for change in changed:
@@ -298,7 +302,8 @@ def _in_order(keys: Iterable[_Key]) -> list[_Key]:
 
 
 def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
-    old, new = before.get(key), after.get(key)
+    old = before.get(key)
+    new = after.get(key)
     is_update = old is not None and new is not None
     kind: Any = key[0]
     return Change(
@@ -325,7 +330,8 @@ def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
         return False
     tasks = _tasks(before[owner]) ^ _tasks(after[owner])
     if key == owner:
-        old, new = before[owner], after[owner]
+        old = before[owner]
+        new = after[owner]
         other_gpus = old.resources.gpu != new.resources.gpu
         return bool(tasks or other_gpus or _RESTARTING.intersection(_differing_fields(old, new)))
     sockets = [objects[key] for objects in (before, after) if key in objects]

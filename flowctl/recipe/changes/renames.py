@@ -23,7 +23,8 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
     a gather holds values, so its plug can follow. Plugs into other networks have no
     queue. The task of an application also counts as moved if its new socket exists already.
     """
-    meeting, moved = _waiting_for_all(target), moves(changes)
+    meeting = _waiting_for_all(target)
+    moved = moves(changes)
     plugs = {
         plug_name(old): plug_name(new)
         for old, new in _replaced_plugs(changes, moved)
@@ -39,7 +40,8 @@ def moves(changes: Changes) -> dict[str, str]:
 
     A socket moves if exactly one is removed and one added with its name, for the same function of the same code.
     """
-    removed, added = _sockets(changes, "remove"), _sockets(changes, "add")
+    removed = _sockets(changes, "remove")
+    added = _sockets(changes, "add")
     return {
         old[0]: added[nature][0]
         for nature, old in removed.items()
@@ -49,7 +51,8 @@ def moves(changes: Changes) -> dict[str, str]:
 
 def meeting_plugs(changes: Changes, present: NetworkSpec) -> list[PlugSpec]:
     """Return the plugs whose values are matched by their name, and which get another because a socket moves."""
-    meeting, moved = _waiting_for_all(present), moves(changes)
+    meeting = _waiting_for_all(present)
+    moved = moves(changes)
     return [
         old
         for old, _ in _replaced_plugs(changes, moved)
@@ -134,7 +137,8 @@ def _replaced_plugs(changes: Changes, moved: Mapping[str, str]) -> list[tuple[Pl
 
     Its ends may be sockets that have `moved`.
     """
-    removed, added = _specs(changes, "remove"), _specs(changes, "add")
+    removed = _specs(changes, "remove")
+    added = _specs(changes, "add")
     pairs = []
     for nature in (_without_name, _without_argument):
         free = defaultdict[PlugSpec, list[PlugSpec]](list)

@@ -209,7 +209,8 @@ def _is_compiled(table: Table, setup: str) -> bool:
 
 def _entry_points(table: Table) -> dict[str, dict[str, str]]:
     """Return the references to functions, by group and name."""
-    project, poetry = dig(table, "project"), dig(table, "tool", "poetry")
+    project = dig(table, "project")
+    poetry = dig(table, "tool", "poetry")
     groups = {
         "console_scripts": dig(project, "scripts") or dig(poetry, "scripts"),
         "gui_scripts": dig(project, "gui-scripts"),
@@ -255,7 +256,8 @@ def requirements(
         for extra, names in dig(poetry, "extras").items()
     } | dig(table, "project", "optional-dependencies")
     lines = [*(dig(table, "project", "dependencies") or main), *_groups(found, table, groups)]
-    pending, selected = [*lines, *select("extra", extras, known_extras)], set(extras)
+    pending = [*lines, *select("extra", extras, known_extras)]
+    selected = set(extras)
     needed = []
     for line in pending:
         item = Requirement(line)

@@ -203,7 +203,8 @@ def _is_remote(place: str) -> bool:
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield the lines that are not empty, joined at backslashes and without comments, with their numbers."""
-    start, joined = 0, ""
+    start = 0
+    joined = ""
     for number, line in enumerate([*text.splitlines(), ""], 1):
         start = start if joined else number
         if line.endswith("\\") and not line.lstrip().startswith("#"):

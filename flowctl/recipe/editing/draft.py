@@ -171,7 +171,8 @@ def _open_steps(draft: Draft, present: NetworkSpec) -> tuple[DraftEdit, ...]:
     Steps from before a renaming contain the former name. If the network has the new one already, they can
     only be undone together.
     """
-    names, here = draft.names, {processor.name for processor in present.processors}
+    names = draft.names
+    here = {processor.name for processor in present.processors}
     if names.keys() <= here:
         return draft.steps
     left = [

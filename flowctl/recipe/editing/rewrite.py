@@ -65,14 +65,16 @@ class _Lines:
     def __init__(self, text: str, plugs: Mapping[str, PlugSpec], target: NetworkSpec) -> None:
         """`plugs` are those of the text by path, such as `plugs[0]`."""
         *parts, rest = _LINE_END.split(text)
-        self.lines, self._ends = parts[::2], parts[1::2]
+        self.lines = parts[::2]
+        self._ends = parts[1::2]
         self._new_end = "\r\n" if text.count("\r\n") * 2 > text.count("\n") else "\n"
         self._is_open = bool(rest)
         """Whether the last line has no end."""
         if rest:
             self.lines.append(rest)
             self._ends.append(self._new_end)
-        self._plugs, self._target = plugs, target
+        self._plugs = plugs
+        self._target = target
         self._changes: list[tuple[int, int, list[str]]] = []
         """The first line, the line after the last one, and the new lines."""
 
@@ -90,7 +92,8 @@ class _Lines:
         """Change the keys of a mapping that differ; its text ends before the line `end`."""
         entries = [entry for entry in table.entries if not entry.merged]
         known = set[str]()
-        column, last = table.place.column - 1, end
+        column = table.place.column - 1
+        last = end
         for entry, (first, last) in zip(entries, self._ranges(entries, end), strict=True):
             name = current(entry.key, {**old, **new})
             known.add(name)

@@ -139,7 +139,8 @@ class _Merge:
     """Combines one application with the processors that a recipe declares for it."""
 
     def __init__(self, recipe: Values, application: Application, notes: Notes) -> None:
-        self._application, self._notes = application, notes
+        self._application = application
+        self._notes = notes
         self._pinned = {item.get("processor") for item in recipe.get("deployments", {}).values()}
         self._keys = self._read("source", application.keys)
         self.queues = {

@@ -205,7 +205,8 @@ def _processor(
 
 def _embedded_processor(name: str, values: Values, notes: Notes) -> ProcessorSpec:
     """Return a processor that stands for a network, which has its own settings."""
-    path, allowed = f"processors.{name}", KEYS_OF_EMBEDDED
+    path = f"processors.{name}"
+    allowed = KEYS_OF_EMBEDDED
     if "network" not in values and not notes.has(f"{path}.network"):
         notes.add(path, '"network" is missing', "`open_sockets` names sockets of that network")
     for key in values.keys() - allowed:
@@ -284,7 +285,8 @@ def _schedule(path: str, values: Values, notes: Notes) -> Schedule | None:
 
 
 def _agents(recipe: Values, notes: Notes) -> tuple[AgentSpec, ...]:
-    agents, nodes = recipe.get("agents", {}), recipe.get("nodes", {})
+    agents = recipe.get("agents", {})
+    nodes = recipe.get("nodes", {})
     for name in agents.keys() & nodes.keys():
         notes.add(f"nodes.{name}", "is also under `agents`", "`nodes` is a synonym: remove one")
     return tuple(
@@ -309,7 +311,8 @@ def _deployments(
 
 
 def _agent_of(path: str, values: Values, hosts: Mapping[str, str], notes: Notes) -> str:
-    agent, host = values.get("agent", ""), values.get("hostname", "")
+    agent = values.get("agent", "")
+    host = values.get("hostname", "")
     if bool(agent) == bool(host):
         message = "has both agent and hostname" if agent else "has no agent"
         notes.add(path, message, "write one of agent, hostname")

@@ -69,7 +69,8 @@ def replace_keys(spec: ProcessorSpec, given: Values) -> str:
         RecipeError: its type does not accept a key, or a required one is missing.
         InvalidInput: a step is malformed.
     """
-    texts, notes = {**to_recipe_keys(spec), **given}, Notes()
+    texts = {**to_recipe_keys(spec), **given}
+    notes = Notes()
     values: dict[str, Any] = {**texts, "steps": [read(step) for step in texts.get("steps", ())]}
     if "steps" not in texts:
         del values["steps"]
@@ -227,10 +228,8 @@ def rename_sockets(program: Node, names_: dict[str, str]) -> Node:
     if isinstance(program, Parallel):
         return structs.replace(program, branches=_rename_all(program.branches, names_))
     if isinstance(program, Funnel):
-        branches, final = (
-            _rename_all(program.branches, names_),
-            rename_sockets(program.final, names_),
-        )
+        branches = _rename_all(program.branches, names_)
+        final = rename_sockets(program.final, names_)
         return structs.replace(program, branches=branches, final=final)
     return structs.replace(program, step=rename_sockets(program.step, names_))
 

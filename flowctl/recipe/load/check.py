@@ -90,7 +90,8 @@ def _check_command(path: str, processor: ProcessorSpec, notes: Notes) -> None:
 
 
 def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
-    scale, concurrency = processor.scale, processor.concurrency
+    scale = processor.scale
+    concurrency = processor.concurrency
     if not scale or notes.has(f"{path}.scale"):
         return
     if scale.min > scale.max:

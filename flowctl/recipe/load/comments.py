@@ -58,7 +58,8 @@ class Comments:
         lines = recipe.splitlines()
         places = {**dict(places_in(compose(recipe, Notes()))), END: len(lines) + 1}
         starts = set(places.values())
-        above, beside = _by_line(self._above, places), _by_line(self._beside, places)
+        above = _by_line(self._above, places)
+        beside = _by_line(self._beside, places)
         found: list[str] = []
         for number, line in enumerate(lines, 1):
             indent = line[: len(line) - len(line.lstrip())]

@@ -47,7 +47,8 @@ class OpenSockets:
     def __init__(self, processors: Sequence[ProcessorSpec], plugs: Sequence[PlugSpec]) -> None:
         self._plugs = plugs
         self._types = {processor.name: processor.type for processor in processors}
-        steps, fed = called_sockets(processors), {plug.target for plug in plugs}
+        steps = called_sockets(processors)
+        fed = {plug.target for plug in plugs}
         feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
         starts = {
             socket_name(processor.name, START) for processor in processors if processor.canvas
@@ -129,7 +130,8 @@ class Part:
     """The copy of a network that a processor stands for."""
 
     def __init__(self, user: ProcessorSpec, network: NetworkSpec) -> None:
-        self.user, self._network = user, network.name
+        self.user = user
+        self._network = network.name
         self._processors = [
             with_own_steps(processor, network.name)
             for processor in network.processors
@@ -470,10 +472,8 @@ def _check_names(spec: NetworkSpec, copies: Sequence[ProcessorSpec], notes: Note
     names = Counter(processor.name for processor in (*spec.processors, *copies))
     for copy in copies:
         if names[copy.name] > 1 and copy.original:
-            original, user = (
-                address_of(copy.original.network, copy.original.name),
-                copy.original.user,
-            )
+            original = address_of(copy.original.network, copy.original.name)
+            user = copy.original.user
             message = f"the copy of {original} needs the name {copy.name}, which is in use"
             notes.add(f"processors.{user}", message, f"rename processor {user}")
 
@@ -505,7 +505,8 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     )
     if user is None or not user.network:
         return None
-    sockets, own = _copied_sockets(spec, user.name), short_name_of(SocketName(name))
+    sockets = _copied_sockets(spec, user.name)
+    own = short_name_of(SocketName(name))
     others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
     found = sockets.find_sockets(own, others) if own else sockets.entries
     found = [socket for socket in found if socket in sockets.entries]

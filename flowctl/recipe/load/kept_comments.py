@@ -76,7 +76,8 @@ def _names_of_plugs(spec: NetworkSpec, node: Node) -> dict[str, str]:
 
 def _scan(text: str) -> Iterator[_FoundComment]:
     """Yield the comments: all text between the tokens of YAML that is not blank."""
-    end, line = 0, 0
+    end = 0
+    line = 0
     for start, stop in spans(text):
         if "#" in (gap := text[end : start.index]):
             first, *rest = gap.split("\n")
@@ -91,7 +92,8 @@ def _scan(text: str) -> Iterator[_FoundComment]:
                 if "#" in other
             )
         if stop.index > end:
-            end, line = stop.index, stop.line
+            end = stop.index
+            line = stop.line
 
 
 def _words(line: str) -> str:

@@ -112,7 +112,9 @@ def in_turn(names: Mapping[str, str], used: Iterable[str]) -> dict[str, str]:
     >>> in_turn({"old": "store", "store": "mail"}, ["old", "store"])
     {'store': 'mail', 'old': 'store'}
     """
-    left, taken, found = dict(names), set(used), dict[str, str]()
+    left = dict(names)
+    taken = set(used)
+    found = dict[str, str]()
     while left:
         old = next((old for old, new in left.items() if new not in taken), next(iter(left)))
         found[old] = left.pop(old)

@@ -239,7 +239,8 @@ def _unreadable(error: yaml.MarkedYAMLError, text: str) -> _Unreadable:
 
 
 def _mistaken(mistake: Mistake) -> _Unreadable:
-    line, column = mistake.place.line - 1, mistake.place.column - 1
+    line = mistake.place.line - 1
+    column = mistake.place.column - 1
     return _Unreadable(mistake.message, Position(line, column), mistake.remedy)
 
 

@@ -34,7 +34,8 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
 
 
 def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
-    limit, debounce = socket.limit, socket.debounce
+    limit = socket.limit
+    debounce = socket.debounce
     if limit and not (limit.concurrency or limit.rate):
         yield "limit", "a limit requires `concurrency` or `rate`", "add `concurrency: 1`"
     if limit and limit.rate and limit.rate.scope is RateScope.WORKER:

@@ -193,7 +193,8 @@ def _check_gathers(
 
 def reach(start: str, edges: Mapping[str, Iterable[str]]) -> set[str]:
     """Return everything that edges lead to from a start, which is included."""
-    seen, waiting = {start}, deque([start])
+    seen = {start}
+    waiting = deque([start])
     while waiting:
         fresh = set(edges.get(waiting.popleft(), ())) - seen
         seen |= fresh

@@ -75,7 +75,8 @@ class ConversionDraft:
 def read_queues(draft: ConversionDraft, network: Section) -> None:
     """Read the limits of the queues."""
     for name, section in network.sections("queues"):
-        ttl, length = section.number("message_ttl") or 0, section.number("max_length")
+        ttl = section.number("message_ttl") or 0
+        length = section.number("max_length")
         if ttl >= 10_000 and ttl % 1000 == 0:
             # PYFI passed the number on as seconds, but people wrote milliseconds.
             meant = f"if you meant milliseconds, write `ttl: {duration_text(ttl / 1000)}`"
@@ -95,7 +96,8 @@ def valid_name(name: str, taken: Container[str] = ()) -> str:
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
     base = re.sub(r"[^A-Za-z0-9_-]+", "-", plain).strip("-")[:56] or "unnamed"
     base = base if re.match("[A-Za-z]", base) else f"n{base}"
-    found, number = base, 1
+    found = base
+    number = 1
     while found in taken:
         number += 1
         found = f"{base}-{number}"

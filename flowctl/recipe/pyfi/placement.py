@@ -59,7 +59,8 @@ def _settings(node: Section) -> Values:
     ssh = node.section("ssh")
     access = {key: text for key in ("user", "key") if (text := ssh.text(key))}
     ssh.close({})
-    path, is_enabled = node.text("path"), node.flag("enabled", default=True)
+    path = node.text("path")
+    is_enabled = node.flag("enabled", default=True)
     values = {"ssh": access, "path": path, "enabled": None if is_enabled else False}
     return {key: value for key, value in values.items() if value not in ({}, "", None)}
 
@@ -79,7 +80,8 @@ def _add_deployments(
     draft: ConversionDraft, network: Section, shares: dict[str, list[_Share]]
 ) -> None:
     for name, section in network.sections("deployments"):
-        processor, host = section.text("processor"), section.text("hostname")
+        processor = section.text("processor")
+        host = section.text("hostname")
         concurrency = section.number("cpus")
         section.close({})
         if processor in draft.names and host:

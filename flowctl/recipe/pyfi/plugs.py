@@ -49,8 +49,10 @@ def _pair_by_arrival(draft: ConversionDraft, plugs: list[Values]) -> None:
 
 
 def _plug(draft: ConversionDraft, section: Section) -> Values:
-    source, target = section.text("source"), section.text("target")
-    kind, argument = section.text("type").upper() or "RESULT", section.text("argument")
+    source = section.text("source")
+    target = section.text("target")
+    kind = section.text("type").upper() or "RESULT"
+    argument = section.text("argument")
     if kind not in ("RESULT", "ERROR"):
         section.note("type", f'unknown type "{kind}"', "the plug sends results")
     return {

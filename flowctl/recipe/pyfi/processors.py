@@ -53,8 +53,10 @@ def add_processor(draft: ConversionDraft, name: str, section: Section) -> tuple[
 
 
 def _source(draft: ConversionDraft, path: str, section: Section) -> Values:
-    address, module = section.text("gitrepo"), section.text("module")
-    branch, commit = section.text("branch"), section.text("commit")
+    address = section.text("gitrepo")
+    module = section.text("module")
+    branch = section.text("branch")
+    commit = section.text("commit")
     if not address:
         note = "PYFI imported an installed module; write the folder or repository that contains it"
         draft.comments.above(f"{path}.source", note)
@@ -94,7 +96,8 @@ def git_source(address: str) -> dict[str, str]:
 
 def _note_container(draft: ConversionDraft, path: str, section: Section) -> None:
     """Leave the container to the user: its image contains PYFI, and needs a container engine."""
-    image, version = section.text("container_image"), section.text("container_version")
+    image = section.text("container_image")
+    version = section.text("container_version")
     if section.flag("use_container", default=False) and image:
         name = f"{image}:{version}" if version else image
         where = f"{path}.source"
@@ -137,7 +140,8 @@ def _add_socket(
 
 
 def _schedule(draft: ConversionDraft, path: str, section: Section, *, beat: bool) -> Values:
-    interval, cron = section.number("interval") or 0, section.text("cron")
+    interval = section.number("interval") or 0
+    cron = section.text("cron")
     if interval <= 0 and not cron:
         return {}
     schedule: Values = {"cron": cron} if cron else {"every": interval}

@@ -65,9 +65,13 @@ def read(text: str) -> Node:
 
 def _quote_names(text: str) -> tuple[str, list[int]]:
     """Return the text with quotes around names that are not valid in Python, and their positions."""
-    made, quotes, seen = "", [], 0
+    made = ""
+    quotes = []
+    seen = 0
     for found in _NAMES.finditer(text):
-        made, seen, name = made + text[seen : found.start()], found.end(), found.group()
+        made = made + text[seen : found.start()]
+        seen = found.end()
+        name = found.group()
         if name[0] in "\"'" or _is_plain(name):
             made += name
         else:

@@ -22,7 +22,9 @@ def foreign_packages(
     >>> foreign_packages("shop", code.get, code.__contains__)
     ['httpx']
     """
-    pending, seen, found = [module], set[str](), set[str]()
+    pending = [module]
+    seen = set[str]()
+    found = set[str]()
     while pending and len(seen) < _MOST_MODULES:
         name = pending.pop()
         top = name.partition(".")[0]

@@ -55,7 +55,9 @@ def git_url_problem(url: str) -> str:
 def _address_problem(url: str) -> str:
     try:
         parts = urlsplit(url)
-        host, port, password = parts.hostname or "", parts.port, parts.password
+        host = parts.hostname or ""
+        port = parts.port
+        password = parts.password
     except ValueError:
         # Its text would show a part of a password that contains a slash.
         return "not an address: its host or port is invalid"

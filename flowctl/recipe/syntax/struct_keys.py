@@ -59,7 +59,8 @@ def keys(struct: type[Struct]) -> tuple[Key, ...]:
 
 
 def _key(field: DeclaredField) -> Key:
-    kind, is_required = _kind(field), field.default is NODEFAULT
+    kind = _kind(field)
+    is_required = field.default is NODEFAULT
     default = field.key.default or ("" if is_required else _in_words(kind, field.default))
     return Key(field.key.name, kind, field.key.help, is_required, default)
 

@@ -40,7 +40,8 @@ def box(
         return [fit(EMPTY, width)] * height
     room, rows = inside(width, height)
     tone = Tone.FOCUS if focused else Tone.FRAME
-    left, right = Span("│ ", tone), Span(" │", tone)
+    left = Span("│ ", tone)
+    right = Span(" │", tone)
     content = [*lines[:rows], *[EMPTY] * (rows - len(lines))]
     return [
         top_border(width, title, note, focused=focused),
@@ -75,7 +76,8 @@ def with_scroll_bar(frame: Sequence[Line], top: int, page: int, total: int) -> l
     >>> "".join(row.text[-1] for row in with_scroll_bar(box([], 6, 6, []), 4, 4, 8))
     '╮││┃┃╯'
     """
-    found, rows = list(frame), len(frame) - 2
+    found = list(frame)
+    rows = len(frame) - 2
     if total > page and rows > 0:
         length = max(1, rows * page // total)
         first = 1 + round((rows - length) * min(1, top / (total - page)))

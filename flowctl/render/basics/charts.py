@@ -180,10 +180,12 @@ class _Row(NamedTuple):
 def _rows_of(chart: Chart) -> list[_Row]:
     """Return the series of a chart with their tones and their common scale."""
     known = [value for series in chart.series for value in series.values if value is not None]
-    low, high = min([0.0, *known]), max([0.0, *known])
+    low = min([0.0, *known])
+    high = max([0.0, *known])
     base = 1024 if chart.unit in _BYTES else 60 if chart.unit is Unit.SECONDS and high > 60 else 10
     least = _LEAST_TOPS.get(chart.unit, 0.0 if low or high else 1.0)
-    low, top = -_round_up(-low, base), max(least, _round_up(high, base))
+    low = -_round_up(-low, base)
+    top = max(least, _round_up(high, base))
     tones = {} if chart.is_value else _TONES
     return [
         _Row(series, chart.unit, tones.get(series.name, _OTHER_TONES[n % 4]), low, top)
@@ -242,8 +244,10 @@ def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
 
 def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]:
     """Return the series between both axes."""
-    rows, lines = _rows_of(chart), height - 1
-    low, top = rows[0].low, rows[0].top
+    rows = _rows_of(chart)
+    lines = height - 1
+    low = rows[0].low
+    top = rows[0].top
     marks = {0: top, lines - 1: low}
     if lines >= 7:  # with an even number of lines, the middle is the upper edge of this one
         marks[lines // 2] = (top + low) / 2
@@ -293,7 +297,8 @@ def _stretch(values: Values, number: int) -> list[float | None]:
     found: list[float | None] = []
     for column in range(number):
         index, share = divmod(column * (len(values) - 1) / (number - 1), 1)
-        left, right = values[int(index)], values[min(int(index) + 1, len(values) - 1)]
+        left = values[int(index)]
+        right = values[min(int(index) + 1, len(values) - 1)]
         if left is None or right is None:
             found.append(left if share <= 0.5 else right)
         else:

@@ -32,7 +32,9 @@ class ContextFilter(Generic[T]):
                 yield from self._before
                 yield line
                 self._before.clear()
-                self._after, self._skipped, self._has_shown = self._lines, False, True
+                self._after = self._lines
+                self._skipped = False
+                self._has_shown = True
             elif self._after:
                 self._after -= 1
                 yield line

@@ -53,7 +53,8 @@ def parse(text: str, keys: Sequence[str] = ()) -> Filter:
     >>> parse("ready>1k", ["ready"]).matches("", {"ready": 1204})
     True
     """
-    tests, notes = [], []
+    tests = []
+    notes = []
     for found in _WORD.finditer(text.strip()):
         quoted, bare = found.groups()
         test, note = _contains(quoted) if bare is None else _test(bare, keys)

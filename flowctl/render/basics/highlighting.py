@@ -25,7 +25,8 @@ _BEGINNINGS = ("def ", "async def ", "class ", "@")
 def numbered(code: str, most: int | None = None) -> list[Line]:
     """Return the lines of Python code, or its first ones, with numbers and tones."""
     rows = code.removesuffix("\n").split("\n")
-    width, shown = len(str(len(rows))), highlight([printable(row.rstrip()) for row in rows[:most]])
+    width = len(str(len(rows)))
+    shown = highlight([printable(row.rstrip()) for row in rows[:most]])
     found = [
         Line((Span(f"{n:>{width}}  ", Tone.DIM), *row.spans)) for n, row in enumerate(shown, 1)
     ]

@@ -103,7 +103,8 @@ def _look(source: Written, place: list[str], value: Any) -> Look:
     for key in declaration:
         if key not in _KEYS:
             raise source.wrong([*place, key], f'unknown key "{key}"', remedy="columns and sort")
-    columns, sort = declaration.get("columns", []), declaration.get("sort", "")
+    columns = declaration.get("columns", [])
+    sort = declaration.get("sort", "")
     if not isinstance(sort, str):
         raise source.wrong(
             [*place, "sort"], "sort must be the key of a column", remedy='sort = "-concurrency"'

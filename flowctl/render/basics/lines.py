@@ -77,7 +77,9 @@ def wrap_words(whole: Line, width: int) -> list[Line]:
     >>> [piece.text for piece in wrap_words(line("ab"), 0)]
     ['a', 'b']
     """
-    found, cells, width = [], whole.cells(), max(1, width)
+    found = []
+    cells = whole.cells()
+    width = max(1, width)
     while len(cells) > width:
         edge = seam(cells, width)
         space = next((n for n in range(edge, width // 2, -1) if cells[n - 1][0] == " "), edge)
@@ -115,7 +117,8 @@ def runs(before: Line, after: Line) -> list[tuple[int, int]]:
     """Return the ranges of columns in which two lines differ, joined where they are near."""
     same = len([*takewhile(bool, map(eq, before.spans, after.spans))])
     start = sum(size(span.text) for span in before.spans[:same])
-    left, right = Line(before.spans[same:]).cells(), Line(after.spans[same:]).cells()
+    left = Line(before.spans[same:]).cells()
+    right = Line(after.spans[same:]).cells()
     found: list[tuple[int, int]] = []
     differences = starmap(ne, zip_longest(left, right, fillvalue=(" ", Tone.PLAIN)))
     for x in compress(count(start), differences):

@@ -216,7 +216,8 @@ def fit(
     }
     kept = _fitting_columns(chosen, silent if whole.rows else set(), width)
     spare = width - sum(_least(own) + GAP for _, _, own in kept) + GAP
-    slots, x = [], 0
+    slots = []
+    x = 0
     for index, column, own in kept:
         given = min(own, _least(own) + max(0, spare))
         spare -= given - _least(own)
@@ -304,7 +305,8 @@ def follow(before: Sequence[str], key: str, after: Sequence[str]) -> int:
         return after.index(key)
     if key not in before:
         return 0
-    here, places = before.index(key), {name: place for place, name in enumerate(after)}
+    here = before.index(key)
+    places = {name: place for place, name in enumerate(after)}
     for distance in range(1, len(before)):
         for near in (here + distance, here - distance):
             if 0 <= near < len(before) and before[near] in places:

@@ -36,7 +36,8 @@ def pretty(value: Value, *, most: int = MOST) -> str:
     00000000  00 01 02 03                                      |....|
     """
     value = with_descriptions(value)
-    shown, left = value.body[:most], len(value.body) - most
+    shown = value.body[:most]
+    left = len(value.body) - most
     more = f"\n... {left:,} bytes more" if left > 0 else ""
     text = _text(shown, whole=left <= 0)
     if text is None:

@@ -162,7 +162,8 @@ def tables(found: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -
 
 def values_table(kind: str, keys: str, rows: Iterable[Sequence[object]]) -> Table:
     """Return a table of plain values; the first value of each row is its name."""
-    rows, names = list(rows), keys.split()
+    rows = list(rows)
+    names = keys.split()
     return Table(
         kind=kind,
         columns=tuple(

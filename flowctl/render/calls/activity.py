@@ -92,7 +92,8 @@ def failure_lines(
 def _failure(
     latest: LatestFailure, explained: Explanation | None, total: int, width: int, height: int
 ) -> Iterator[Line]:
-    call, is_low = latest.call, height < 10
+    call = latest.call
+    is_low = height < 10
     error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
     share = f"{percent(latest.calls, total)} of the failures, " if latest.calls < total else ""
     about = f"{share}last {_time(call)}, {call.socket}"

@@ -243,7 +243,8 @@ def is_text(value: Value) -> bool:
 def body_text(value: Value, limit: int = _PREVIEW) -> str:
     """Return the beginning of a body as one line of text."""
     value = with_descriptions(value)
-    body, content_type = value.body, value.content_type
+    body = value.body
+    content_type = value.content_type
     if not is_text(value):
         return f"<{size(len(body))} of {content_type}>"
     return printable(one_line(body[: limit * 4].decode(errors="replace"), limit))
@@ -257,7 +258,8 @@ def body_value(value: Value) -> Any:
     >>> [body_value(Value(body=text, content_type=JSON)) for text in (b'"\\u00e9"', b'"\\ud83d"')]
     ['é', '"\\ud83d"']
     """
-    body, content_type = value.body, value.content_type
+    body = value.body
+    content_type = value.content_type
     if content_type in _JSON:
         try:
             return _json_value(body)
@@ -338,7 +340,8 @@ errors = partial(build, "errors", ERRORS, name=lambda call: str(call.id))
 def record_document(records: CallRecords) -> dict[str, Any]:
     """Return a call as a document, with its input and result."""
     document: dict[str, Any] = builtin(records.call)
-    given, result = records.given, records.result
+    given = records.given
+    result = records.result
     if result:
         document["result"] = body_value(result)
     if given:
@@ -354,7 +357,9 @@ def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
 
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
     """Return everything about one call; `waits` tells where a queued call is, and why it waits."""
-    call, given, result = records.call, records.given, records.result
+    call = records.call
+    given = records.given
+    result = records.result
     texts = []
     if call.failure:
         texts.append(("Failure", call.failure.traceback or failure_text(call)))

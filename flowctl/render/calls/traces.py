@@ -43,8 +43,10 @@ def trace_text(
     for call in again:
         repeats.setdefault(call.replays, []).append(call)
     style = ASCII if ascii_only else WIDE
-    sent, is_linked = send_times(values), len({call.network for call in values}) > 1
-    lines, row = [], summarize_run(values)
+    sent = send_times(values)
+    is_linked = len({call.network for call in values}) > 1
+    lines = []
+    row = summarize_run(values)
     for branch in branches(values):
         network = address_prefix(branch.item.network) if is_linked else ""
         line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"

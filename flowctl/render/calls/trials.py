@@ -72,7 +72,9 @@ def _values(
     records: CallRecords, sender: CallRecords | None
 ) -> Iterator[tuple[str, list[str], Tone]]:
     """Yield what is shown below a call: titles, each with its lines and their tone."""
-    call, given, result = records.call, records.given, records.result
+    call = records.call
+    given = records.given
+    result = records.result
     if given and sender and sender.call.failure and b'"traceback":' in given.body:
         yield "input", [f"the failure of {sender.call.socket}"], Tone.PLAIN
     elif given:

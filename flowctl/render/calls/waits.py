@@ -35,9 +35,11 @@ def waits(found: Sequence[Wait], now: datetime) -> Table:
 
 def wait_sheet(wait: Wait, now: datetime) -> Sheet:
     """Return everything about one wait, with its partitions or its oldest joins."""
-    column, title = "partition", f"Partitions with most calls{', estimated' * wait.is_estimate}"
+    column = "partition"
+    title = f"Partitions with most calls{', estimated' * wait.is_estimate}"
     if wait.reason == JOIN:
-        column, title = "field", "Oldest joins"
+        column = "field"
+        title = "Oldest joins"
     fields = (Field(column, lambda group: group.name or group.label), *_GROUP)
     groups = ((title, build("partitions", fields, wait.groups, now)),) if wait.groups else ()
     (document,) = waits([wait], now).items

@@ -125,7 +125,8 @@ class Scale:
         return "".join(cells).rstrip()
 
     def _draw(self, cells: list[str], begin: datetime, end: datetime, glyph: str) -> None:
-        left, right = self.at(begin), self.at(end)
+        left = self.at(begin)
+        right = self.at(end)
         cells[left : right + 1] = [glyph] * (right + 1 - left)
 
 

@@ -76,7 +76,8 @@ def _sides(network: str, found: Sequence[Sides], now: datetime) -> Table:
 
 def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
     """Return everything about a rollout."""
-    sides, reason = rollout_reports.sides(rollout), rollout.reason
+    sides = rollout_reports.sides(rollout)
+    reason = rollout.reason
     pairs = dict(properties(_FIELDS[:-3], rollout, now))
     if reason:
         pairs["note"] = reason.partition("\n")[0]

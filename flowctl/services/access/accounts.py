@@ -125,7 +125,8 @@ def renew_password(control: Control, name: str, management: str = "") -> Context
         NotFound: the account does not exist.
     """
     users = _users(control, management)
-    account, password = find(control, name), secrets.token_urlsafe(24)
+    account = find(control, name)
+    password = secrets.token_urlsafe(24)
 
     def write() -> None:
         check_managed(control, name)
@@ -252,7 +253,8 @@ def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]
     """Yield what keeps accounts from working or from being changed, each with its remedy."""
     from flowctl.broker.rabbit.management.management import RabbitAccounts
 
-    store, own = control.store, control.store.accounts.current()
+    store = control.store
+    own = control.store.accounts.current()
     is_administrator = own is None or own.may(Right.ADMINISTER)
     if not control.settings.shared or not is_administrator or not store.accounts.list_accounts():
         return

@@ -186,7 +186,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
         Denied: the account is limited to networks, so that older keys would still be in use.
     """
     control.may_write(Right.DEVELOP)
-    newest, file = _encrypting_key(control), control.settings.secret_keys
+    newest = _encrypting_key(control)
+    file = control.settings.secret_keys
     if newest.id not in secret_keys.read(file):
         message = f"{file} does not contain the newest key {newest.id}"
         raise Refused(message, remedy=secret_keys.REMEDY)
@@ -195,7 +196,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
     def with_newest(secret: Secret) -> Secret:
         if secret.key_id == newest.id:
             return secret
-        value, place = private.decrypt(secret), address_of(secret.network, secret.name)
+        value = private.decrypt(secret)
+        place = address_of(secret.network, secret.name)
         encrypted = encryption.encrypt(value, newest.public_key, place)
         return structs.replace(secret, key_id=newest.id, encrypted=encrypted)
 
@@ -244,7 +246,8 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
     Raises:
         InvalidInput: a variable has a value that a secret cannot have.
     """
-    variables, warnings = _variables(spec), []
+    variables = _variables(spec)
+    warnings = []
     stored = {item.name: item for item in control.store.secrets.list_secrets(spec.name)}
     for name, variable in sorted(variables.items()):
         value = environ.get(variable)

@@ -42,7 +42,8 @@ def add(
         raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
     for network in networks:
         control.store.flows.network(network)
-    now, secret = control.clock.now(), PREFIX + secrets.token_urlsafe(32)
+    now = control.clock.now()
+    secret = PREFIX + secrets.token_urlsafe(32)
     token = Token(
         name=name,
         role=role,

@@ -36,7 +36,8 @@ class Subject(NamedTuple):
 
 def latest(control: Control, subject: Subject, before: Activity | None = None) -> Activity:
     """Return the latest calls with their inputs; those in `before` are not read again."""
-    calls, known = _newest(control, subject, CALLS), before.inputs if before else {}
+    calls = _newest(control, subject, CALLS)
+    known = before.inputs if before else {}
     inputs = {str(call.id): known[call.id] for call in calls if call.id in known}
     inputs |= _inputs(control, [call for call in calls if call.id not in known], cut=True)
     workers = [

@@ -129,7 +129,8 @@ def decide(control: Control, name: str, verdict: Verdict, comment: str = "") -> 
 def _record(control: Control, approval: Approval, verdict: Verdict, comment: str) -> None:
     if len(comment) > MAX_COMMENT:
         raise InvalidInput(f"the comment has more than {MAX_COMMENT:,} characters")
-    comment, now = printable(" ".join(comment.split())), control.clock.now()
+    comment = printable(" ".join(comment.split()))
+    now = control.clock.now()
     if approval.expires_at and approval.expires_at <= now:
         raise Refused(f"call {approval.id[:12]} of {approval.socket} has expired")
     decision = Decision(

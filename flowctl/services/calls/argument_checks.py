@@ -72,7 +72,8 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
     needed = [item.name for item in arguments if not item.has_default]
     if socket.spec.join.field and any(item.content_type != ARGUMENTS for item in payloads):
         # The others come from elsewhere, and only the worker knows what a value without a name fills.
-        needed, payloads = [], [item for item in payloads if item.argument]
+        needed = []
+        payloads = [item for item in payloads if item.argument]
     try:
         for values in _calls(arguments, payloads):
             check_names(values, values if other or is_delivery else named, needed, "argument")

@@ -76,7 +76,8 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     """
     socket = schedules.scheduled_socket(control, address)
     control.may_write(Right.OPERATE, socket.network)
-    schedule, store = socket.spec.schedule, control.store
+    schedule = socket.spec.schedule
+    store = control.store
     assert schedule is not None
     last = store.scheduling.last_fire(socket.queue)
     anchor = max(last, socket.timed_at) if last else socket.timed_at

@@ -98,7 +98,8 @@ def send(
     accepted: list[CallId] = []
     for target in targets:
         mine = [index for index, socket in enumerate(chosen) if socket is target]
-        some, some_ids = [payloads[index] for index in mine], [ids[index] for index in mine]
+        some = [payloads[index] for index in mine]
+        some_ids = [ids[index] for index in mine]
         try:
             accepted += calls.send(control, target, some, options, ids=some_ids)
         except FlowError as error:

@@ -251,7 +251,8 @@ def messages(
 
 def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
     """Refuse values that a join by a field could never match; complete arguments need no field."""
-    path, parameters = socket.spec.join.field, socket.task.arguments if socket.task else ()
+    path = socket.spec.join.field
+    parameters = socket.task.arguments if socket.task else ()
     if _are_arguments(payloads) and set(needs(parameters)) <= {part.argument for part in payloads}:
         return
     for part in payloads:
@@ -436,7 +437,8 @@ def refuse_slow(call_filter: CallFilter) -> None:
     narrow = call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
     if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and (narrow or call_filter.tags)):
         return
-    few, always = ", ".join(SORTED_IF_FEW), ", ".join(SORTED_AT_ONCE)
+    few = ", ".join(SORTED_IF_FEW)
+    always = ", ".join(SORTED_AT_ONCE)
     if key in SORTED_IF_FEW:
         raise InvalidInput(
             f"sorting by {key} would read all calls",
@@ -463,8 +465,10 @@ def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Cal
 
     These are the runs in which its values continue, and `with_senders` the values of other runs with their senders.
     """
-    traffic, found = control.store.traffic, run(control, name)
-    runs, unread = {found[0].run_id}, list(found)
+    traffic = control.store.traffic
+    found = run(control, name)
+    runs = {found[0].run_id}
+    unread = list(found)
     while values := [call.id for call in unread if call.status is CallStatus.JOINED]:
         unread = []
         for _, other in traffic.joins.links(values, JOINED_BY)[:_MOST_LINKS]:

@@ -68,7 +68,8 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     found: Call | None = None
     with suppress(*_ignorable_errors(name)):
         found = calls.find(control, name)
-    call_id, traffic = found.id if found else CallId(name), control.store.traffic
+    call_id = found.id if found else CallId(name)
+    traffic = control.store.traffic
     is_canvas = found is not None and found.status is CallStatus.WAITING
 
     def act() -> None:

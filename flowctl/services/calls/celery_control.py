@@ -57,7 +57,8 @@ def answer(
     Raises:
         Refused: flowctl has no such command.
     """
-    method, arguments = str(command["method"]), dict(command.get("arguments") or {})
+    method = str(command["method"])
+    arguments = dict(command.get("arguments") or {})
     if method == "revoke":
         for task_id in _as_list(arguments["task_id"]):
             for call_id in _open_calls(control, network, str(task_id)):
@@ -67,7 +68,8 @@ def answer(
         raise Refused(f'flowctl\'s workers have no command "{method}"; {instead}')
     if not command.get("ticket"):
         return {}
-    names, pattern = command.get("destination"), command.get("pattern") or "*"
+    names = command.get("destination")
+    pattern = command.get("pattern") or "*"
     return {
         name: _REPLIES[method](_Node(control, name, deployment, arguments))
         for name, deployment in _serving(control, network).items()
@@ -98,7 +100,8 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _serving(control: Control, network: str) -> dict[str, Deployment]:
-    fleet, since = control.store.fleet, control.clock.now() - _SILENCE
+    fleet = control.store.fleet
+    since = control.clock.now() - _SILENCE
     hosts = {node.name: node.hostname for node in fleet.nodes()}
     live = {
         agent.name: hosts.get(agent.node, agent.name)
@@ -134,7 +137,8 @@ def _queues(node: _Node) -> list[dict[str, str]]:
 
 def _active(node: _Node) -> list[dict[str, object]]:
     """Return the calls that are recorded as running, as they are after a second."""
-    network, processor = node.deployment.network, node.deployment.processor
+    network = node.deployment.network
+    processor = node.deployment.processor
     running = CallFilter(
         network=network, processor=processor, status=(CallStatus.RUNNING,), limit=_MOST_ACTIVE
     )

@@ -49,7 +49,8 @@ def record_input(control: Control, network: str, message: Message) -> None:
 
 def read(control: Control, network: str, call_id: str) -> TaskState | None:
     """Return the state of a task of a network; None if it has neither an entry nor a record."""
-    traffic, call = control.store.traffic, None
+    traffic = control.store.traffic
+    call = None
     with suppress(NotFound):
         call = calls.successor_of(control, traffic.calls.get(call_id))
     if call and call.network != network:

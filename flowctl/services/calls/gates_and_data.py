@@ -64,7 +64,8 @@ def gates(control: Control, network: str = "") -> list[GateRow]:
 
 
 def _entries(control: Control, gate: Processor) -> list[str]:
-    flows, prefix = control.store.flows, socket_prefix(gate.name)
+    flows = control.store.flows
+    prefix = socket_prefix(gate.name)
     direct: list[str] = [socket.queue for socket in flows.sockets(gate.network, gate.name)]
     plugs = flows.plugs(gate.network)
     return direct + [plug.queue for plug in plugs if plug.spec.target.startswith(prefix)]

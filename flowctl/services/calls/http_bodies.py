@@ -95,7 +95,8 @@ def payload_of(
         UnsupportedType: its charset is unknown.
         TooLarge: a form has more than `MAX_FIELDS` fields.
     """
-    kind, header = _kind(content_type), MimeHeaders()
+    kind = _kind(content_type)
+    header = MimeHeaders()
     header["content-type"] = content_type[:_MAX_HEADER]
     charset = _parameter(header, "charset")
     if kind == MULTIPART:
@@ -193,7 +194,8 @@ def _parts(body: bytes, boundary: str) -> Iterator[tuple[str, object]]:
         name = _parameter(headers, "name", "content-disposition") or ("file" if is_file else "")
         if not name:
             raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
-        kind, content = headers.get_content_type(), _decoded(content, headers)
+        kind = headers.get_content_type()
+        content = _decoded(content, headers)
         if not is_file and (kind.startswith("text/") or kind.endswith(("json", "xml"))):
             yield name, _text(content, _parameter(headers, "charset"))
             continue

@@ -87,7 +87,8 @@ def _not_json(reason: str, remedy: str = _REMEDY) -> InvalidInput:
 
 
 def _place(text: str, position: int) -> str:
-    line, column = text.count("\n", 0, position) + 1, position - text.rfind("\n", 0, position)
+    line = text.count("\n", 0, position) + 1
+    column = position - text.rfind("\n", 0, position)
     return f"line {line}, column {column}" if "\n" in text.strip() else f"column {column}"
 
 
@@ -116,7 +117,8 @@ def _repeated_key(text: str) -> str:
 
 def _cause(error: json.JSONDecodeError) -> tuple[str, str]:
     """Return the cause of an error at a position, and the remedy."""
-    rest, before = error.doc[error.pos :], error.doc[: error.pos].rstrip()
+    rest = error.doc[error.pos :]
+    before = error.doc[: error.pos].rstrip()
     if not error.doc.strip():
         return "it is empty", "write null to send nothing"
     if rest.startswith("```"):

@@ -29,7 +29,9 @@ class MissingCall:
     """Follows calls with one outcome while none of them has a record."""
 
     def __init__(self, ids: Sequence[CallId], socket: str = "", queue: str = "") -> None:
-        self._ids, self._socket, self._queue = ids, socket or "the call", queue
+        self._ids = ids
+        self._socket = socket or "the call"
+        self._queue = queue
         self._search_at: float | None = None
         self._was_missing = False
         self._times_found = 0
@@ -59,7 +61,8 @@ class MissingCall:
             self._search_at = now + SEARCH_INTERVAL
         if now < self._search_at or not is_id(self._ids[-1]):
             return None
-        was_missing, self._was_missing = self._was_missing, False
+        was_missing = self._was_missing
+        self._was_missing = False
         answer = None
         with suppress(Unavailable):
             answer = self._search(control, was_missing=was_missing)

@@ -116,7 +116,8 @@ def _search(control: Control, name: str) -> QueuedCall:
             control.may_read_messages(*control.limits())
             place = backlog.locate(control, name, rows)
         except Denied:  # the user may not read queues, but records
-            place, remedy = None, UNSEARCHED
+            place = None
+            remedy = UNSEARCHED
         if held := _find_held(control, name):
             return held
         if place:
@@ -184,7 +185,8 @@ def records(control: Control, call: Call) -> CallRecords:
 
 def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]:
     """Return the input and the result of a call, as far as they are recorded and readable."""
-    traffic, given = control.store.traffic, None
+    traffic = control.store.traffic
+    given = None
     with suppress(NotFound, StateDenied):  # an account may not be allowed to read payloads
         given = traffic.calls.input(call.id)
         return given, traffic.calls.result(call.id)

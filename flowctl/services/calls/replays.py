@@ -153,7 +153,9 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
         for socket in control.store.flows.sockets(scope(control), which.processor)
         if which.socket in ("", socket.name)
     }
-    since, until, found = which.filter.since, which.filter.until, []
+    since = which.filter.since
+    until = which.filter.until
+    found = []
     for dead, depth in backlog.due_depths(control, sockets).items():
         letters = queues.all_messages(control, QueueName(dead)) if depth.ready else []
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
@@ -337,7 +339,8 @@ def _send_from_records(
     pointers = {breakage.cause: breakage.pointer for breakage in broken}
     passed = control.store.traffic.streams.passed([call.id for call in calls])
     for call in calls:
-        value, due = _input_of(control, call, edited), schedules.due_of(control, call)
+        value = _input_of(control, call, edited)
+        due = schedules.due_of(control, call)
         message = new_message(control, call, value, due, run_id=call.run_id, once=once)
         argument = call.argument if _type(call) == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)

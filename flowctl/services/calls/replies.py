@@ -58,7 +58,8 @@ class PendingCall:
         socket: Socket | None = None,
     ) -> None:
         self.ids = tuple(ids)
-        self._is_sent, self._socket = is_sent, socket
+        self._is_sent = is_sent
+        self._socket = socket
         self.expects_reply = expects_reply
         """Whether a reply is expected."""
         self.answer: Answer | None = None
@@ -85,7 +86,8 @@ class PendingCall:
     def expect_no_reply(self) -> None:
         """Stop expecting a reply: it goes to the parent process after a fork."""
         self.expects_reply = False
-        self._received, self._wakes = threading.Event(), []
+        self._received = threading.Event()
+        self._wakes = []
 
     def poll(self, control: Control) -> Answer | None:
         """Return the outcome, polling the record if it is not known yet."""
@@ -108,7 +110,8 @@ class PendingCall:
         with suppress(NotFound):
             call = calls.find(control, answer.id)
             if (call.status, call.failure) != (answer.status, answer.failure):
-                self.answer, self.expects_reply = None, False
+                self.answer = None
+                self.expects_reply = False
 
     @cached_property
     def _missing(self) -> MissingCall:
@@ -177,7 +180,8 @@ class PendingCall:
         """Do the same as `wait_for` in an event loop."""
         import asyncio
 
-        loop, received = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        received = asyncio.Event()
 
         def wake() -> None:
             with suppress(RuntimeError):  # the loop was closed

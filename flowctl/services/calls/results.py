@@ -33,7 +33,8 @@ class RecordedCall(PendingCall):
                 # Do not read the record again before its socket is known: it may appear now.
                 self.state, self.answer = calls.QUEUED, self._missing.outcome(control)
                 return self.answer
-            self._network, self._is_found = _pending_network(control, call), True
+            self._network = _pending_network(control, call)
+            self._is_found = True
             if self._network is None and calls.is_outcome(call):
                 self.answer = on_record(control, call)
         if self.answer is None and self._network:

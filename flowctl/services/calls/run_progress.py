@@ -51,7 +51,8 @@ class RunProgress:
 
     def __init__(self, control: Control, name: str, *, is_awaited: bool = True) -> None:
         self._is_awaited = is_awaited
-        self._control, self._name = control, name
+        self._control = control
+        self._name = name
         self._missing = MissingCall([CallId(name)])
         self._stall = StallWatch(control)
         self._recorded = 0
@@ -233,7 +234,8 @@ def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
 
 def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, SocketName]]:
     """Return the networks and sockets for which the `missing_calls` of a run wait; none if they will stay missing."""
-    names, now = _next_queues(control, found), control.clock.now()
+    names = _next_queues(control, found)
+    now = control.clock.now()
     ends = [(now - call.finished_at).total_seconds() for call in found if call.finished_at]
     with suppress(Unavailable, Denied):
         is_recent = min(ends, default=0.0) < queued.RECORDED_WITHIN
@@ -244,7 +246,8 @@ def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, S
     places = renamed_queues.present_sockets(control, unrelayed).values()
     if returning := sorted({place for place in places if queue_of(*place) in names}):
         return returning  # the outcome of a composition has yet to reach the plugs of its task
-    used, plugs = {call.plug for call in found}, control.store.flows.plugs()
+    used = {call.plug for call in found}
+    plugs = control.store.flows.plugs()
     plugs = [plug for plug in plugs if plug.queue in names]
     if not any(call.failure for call in found):
         plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]

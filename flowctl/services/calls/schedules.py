@@ -26,7 +26,8 @@ from flowctl.services.object_names import scope
 
 def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
     """Return the schedules with their last and next calls."""
-    flows, chosen = control.store.flows, scope(control, network)
+    flows = control.store.flows
+    chosen = scope(control, network)
     processors = {(item.network, item.name): item for item in flows.processors(chosen)}
     return [
         _row(control, processor, socket, schedule)
@@ -37,7 +38,8 @@ def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
 
 
 def _row(control: Control, processor: Processor, socket: Socket, schedule: Schedule) -> ScheduleRow:
-    now, last = control.clock.now(), control.store.scheduling.last_fire(socket.queue)
+    now = control.clock.now()
+    last = control.store.scheduling.last_fire(socket.queue)
     anchor = max(last, socket.timed_at) if last else socket.timed_at
     suspension = _describe_suspension(processor, socket.name)
     fires = not (suspension or schedule.paused)

@@ -55,7 +55,9 @@ class StallWatch:
         found = self._unable_processors()
         needed = places() if found else ()
         found = [item for item in found if (item.network, item.name) in needed]
-        before, self._unable, self._checked_at = self._unable, {item.id for item in found}, now
+        before = self._unable
+        self._unable = {item.id for item in found}
+        self._checked_at = now
         for processor in found:
             if processor.id in before:
                 raise Refused(
@@ -64,7 +66,8 @@ class StallWatch:
                 )
 
     def _unable_processors(self) -> list[Processor]:
-        fleet, statuses = self._control.store.fleet, {ProcessorStatus.ERROR}
+        fleet = self._control.store.fleet
+        statuses = {ProcessorStatus.ERROR}
         if not is_freeing_room(fleet.deployments(), fleet.agents()):
             statuses.add(ProcessorStatus.PENDING)
         return [

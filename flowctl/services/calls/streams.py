@@ -49,7 +49,8 @@ class StreamReader:
     def __init__(self, control: Control, pending: PendingCall, start: int = 0) -> None:
         if start < 0:
             raise InvalidInput(f"start must be at least 0, got {start}")
-        self._control, self.pending = control, pending
+        self._control = control
+        self.pending = pending
         self.position = start
         """The position of the next value."""
         self._ids = () if isinstance(pending, RecordedCall) else pending.ids

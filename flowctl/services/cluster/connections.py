@@ -39,7 +39,8 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     The networks in `planned` count instead of the present ones of their names.
     """
     fleet = control.store.fleet.snapshot()
-    most, agents = most_workers(fleet, planned), max(1, _agents(fleet))
+    most = most_workers(fleet, planned)
+    agents = max(1, _agents(fleet))
     workers = min(most, agents)
     limit = control.store.connections.tightest_limit()
     if limit is None:

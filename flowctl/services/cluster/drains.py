@@ -44,7 +44,8 @@ def describe_left_files(control: Control, agent: Agent) -> str:
 
 def check_empty(control: Control, name: str) -> ConditionState:
     """Return whether an agent has no deployments any more, or what they wait for."""
-    agent, left = fleet.agent(control, name), control.store.fleet.deployments(agent=name)
+    agent = fleet.agent(control, name)
+    left = control.store.fleet.deployments(agent=name)
     if not left:
         return ConditionState(True, f"agent {name} is empty")
     sentence = f"agent {name} has {plural(len(left), 'deployment')} left"

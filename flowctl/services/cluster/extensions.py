@@ -30,7 +30,8 @@ def check_names(
     chosen = extension_findings.chosen(spec)
     if not (new := {path: found for path, found in chosen.items() if before.get(path) != found}):
         return
-    leader, report = fleet.leader(control), control.store.scheduling.extensions()
+    leader = fleet.leader(control)
+    report = control.store.scheduling.extensions()
     problems = []
     for path, (kind, name) in new.items():
         known = {*kind.built_in, *(report.installed or {}).get(kind.name, ())}

@@ -213,7 +213,8 @@ def _find_blocked(
     control: Control, missing: Sequence[tuple[Processor, waiting.ConditionState]]
 ) -> waiting.ConditionState | None:
     """Return the state of the first of these processors that cannot get further, with the obstacle."""
-    agents, has_scheduler = fleet.agents(control), fleet.leader(control) is not None
+    agents = fleet.agents(control)
+    has_scheduler = fleet.leader(control) is not None
     is_short = any(blocked.lacks_room(processor) for processor, _ in missing)
     is_full = is_short and not blocked.is_freeing_room(control.store.fleet.deployments(), agents)
     for processor, state in missing:
@@ -227,7 +228,8 @@ def _find_blocked(
             return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state
             )
-        own, now = control.store.fleet.deployments(*place), control.clock.now()
+        own = control.store.fleet.deployments(*place)
+        now = control.clock.now()
         if absent := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
             return _blocked_state(absent, state)
         for worker in control.store.fleet.workers(*place):
@@ -378,7 +380,8 @@ def _with_derived_status(
 
 def _is_served_by_old(control: Control, processor: Processor, since: Before) -> bool:
     """Return whether a worker still runs the version from before the change."""
-    mine, version = (processor.network, processor.name), _version(processor)
+    mine = (processor.network, processor.name)
+    version = _version(processor)
     if since.versions.get(mine, version) == version:
         return False
     serving = {
@@ -429,7 +432,8 @@ def with_live_status(
 ) -> tuple[Processor, ...]:
     """Return the processors with their current status, also without a running scheduler."""
     workers = control.store.fleet.workers(network=network) if workers is None else workers
-    deployed, working = defaultdict(list), defaultdict(list)
+    deployed = defaultdict(list)
+    working = defaultdict(list)
     for deployment in control.store.fleet.deployments(network):
         deployed[deployment.network, deployment.processor].append(deployment)
     for worker in workers:

@@ -60,7 +60,8 @@ def request(control: Control, address: str, desired: Desired) -> Processor:
             f"processor {found.name} is disabled: its recipe says `enabled: false`",
             remedy=f"flowctl edit processor/{found.name}",
         )
-    verb, flows = _VERBS[desired], control.store.flows
+    verb = _VERBS[desired]
+    flows = control.store.flows
     _, *copies = with_copies(control, found)
     others = [copy.name for copy in copies if may_request(copy.requested_status, desired)]
 
@@ -81,14 +82,16 @@ def _change_and_record(
     changes: Changes | Sequence[str],
 ) -> T:
     """Change a processor and write the entry; that of a copy, which no recipe contains, cannot be undone."""
-    network, command = found.network, f"flowctl {verb} {found.address}{amount}"
+    network = found.network
+    command = f"flowctl {verb} {found.address}{amount}"
     if found.spec.original is None:
         return change_log.record_network_change(
             control, network, verb, command, act, changes=changes
         )
 
     def work() -> T:
-        value, objects = act(), (f"processor/{found.name}",)
+        value = act()
+        objects = (f"processor/{found.name}",)
         change_log.note(control, verb, command, objects, "done", network=network)
         return value
 
@@ -152,7 +155,8 @@ def _alone(network: str, spec: ProcessorSpec) -> NetworkSpec:
 
 def _refuse_outside(control: Control, found: Processor, concurrency: int) -> None:
     """Refuse a concurrency that makes the recipe of the network invalid, so that it could not be edited."""
-    scale, name = found.spec.scale, found.name
+    scale = found.spec.scale
+    name = found.name
     if scale and not scale.min <= concurrency <= scale.max:
         raise InvalidInput(
             f"{name} scales automatically, concurrency {scale.min} to {scale.max}",

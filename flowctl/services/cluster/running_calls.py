@@ -48,7 +48,8 @@ def describe(control: Control, kind: str, *names: str) -> str:
 
 
 def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
-    names, networks = {w.name for w in workers}, sorted({w.network for w in workers})
+    names = {w.name for w in workers}
+    networks = sorted({w.network for w in workers})
     calls = [call for network in networks for call in _running_calls(control, network)]
     return _text([call for call in calls if call.worker in names], workers)
 
@@ -77,9 +78,11 @@ def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force
     if force:  # it reaches only workers with a record
         known = {worker.name for worker in workers_of(control, kind, name)}
         others = [c for c in _running_calls(control) if c.agent == name and c.worker not in known]
-        calls, remedy = _text(others, ()), "to end them: flowctl cancel CALL"
+        calls = _text(others, ())
+        remedy = "to end them: flowctl cancel CALL"
     else:
-        calls, remedy = describe(control, kind, name), "to interrupt, repeat with --force"
+        calls = describe(control, kind, name)
+        remedy = "to interrupt, repeat with --force"
     return calls and f"{kind} {name} first finishes {calls}; {remedy}"
 
 

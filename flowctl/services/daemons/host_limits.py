@@ -61,7 +61,8 @@ def _groups(proc: Path, controller: str) -> Iterator[Path]:
 
 
 def _path(mount: procfs.Mount, own: str) -> Iterator[Path]:
-    inner, top = PurePosixPath(own), Path(mount.place)
+    inner = PurePosixPath(own)
+    top = Path(mount.place)
     # A container often mounts its own group only, while its path is that on the host.
     is_inside = inner.is_relative_to(mount.root) and ".." not in inner.parts
     folder = top / inner.relative_to(mount.root) if is_inside else top

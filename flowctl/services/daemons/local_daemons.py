@@ -218,7 +218,8 @@ def _planned_daemon(program: str, name: str, *options: str) -> Member:
 def _spawn(
     settings: Settings, member: Member, variables: dict[str, str], *, detached: bool
 ) -> Member:
-    program, name = member.program, member.name
+    program = member.program
+    name = member.name
     log = settings.paths.logs / (
         f"{program}-{name}.log" if program == "agentd" else f"{program}.log"
     )
@@ -360,9 +361,11 @@ def await_end(
         nonlocal beats, deadline, reported_at
         for member in group:
             reap(member)
-        left, now = [member for member in group if is_alive(member)], clock.monotonic()
+        left = [member for member in group if is_alive(member)]
+        now = clock.monotonic()
         if beats != (latest := [_changed_at(group[member]) for member in left]):
-            beats, deadline = latest, now + GRACE
+            beats = latest
+            deadline = now + GRACE
         if left and now >= reported_at + 1:
             reported_at = now
             on_wait()

@@ -94,7 +94,8 @@ class DraftStore:
 
     def _write(self, draft: Draft) -> None:
         """Replace the file of a draft in one step, so that a lost connection leaves a whole one."""
-        file, content = self._file(draft.network), msgspec.json.encode(draft)
+        file = self._file(draft.network)
+        content = msgspec.json.encode(draft)
         try:
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_atomically(file, content, is_durable=False)

@@ -116,7 +116,8 @@ def file_code(place: str) -> Source:
     file = expand(place.strip()).absolute()
     if file.suffix != ".py" or not file.is_file():
         raise InvalidInput(f"there is no Python file {file}", remedy="name a file that ends in .py")
-    names, folder = [] if file.stem == "__init__" else [file.stem], file.parent
+    names = [] if file.stem == "__init__" else [file.stem]
+    folder = file.parent
     while (folder / "__init__.py").is_file():
         names.insert(0, folder.name)
         folder = folder.parent

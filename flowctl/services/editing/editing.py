@@ -80,7 +80,8 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
     live = _live(control, network, processor)
     if processor and not _is_valid(live):
         # It refers to others, so only the whole network is a valid recipe.
-        processor, live = "", _live(control, network)
+        processor = ""
+        live = _live(control, network)
     return TextDraft(network, processor, live, dump(live))
 
 

@@ -279,7 +279,8 @@ def _names(own: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]
         if clash := sorted(taken.intersection(names.values())):
             raise Conflict(f'processor "{clash[0]}" exists', remedy="choose another name with --as")
         return names
-    names, number = {name: name for name in own}, 1
+    names = {name: name for name in own}
+    number = 1
     while taken.intersection(names.values()):
         number += 1
         names = {name: f"{name}-{number}" for name in own}

@@ -70,7 +70,9 @@ class FlowCache:
 
     def _read(self, revision: int) -> CachedFlows:
         flows = self._store.flows
-        processors, sockets, plugs = flows.processors(), flows.sockets(), flows.plugs()
+        processors = flows.processors()
+        sockets = flows.sockets()
+        plugs = flows.plugs()
         consumers: dict[str, tuple[str, str]] = {
             socket.queue: (socket.network, socket.processor) for socket in sockets
         }

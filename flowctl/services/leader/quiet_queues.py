@@ -68,7 +68,8 @@ class QuietQueues:
         Raises:
             BrokerUnavailable: from `read_depths`; the next measurement includes all queues.
         """
-        beats, owners = _beats_without_calls(model, fleet), model.owners
+        beats = _beats_without_calls(model, fleet)
+        owners = model.owners
         unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
         if fleet.revision != self._revision:  # a running worker may have stopped consuming
             unchanged -= awake(fleet.workers)
@@ -84,7 +85,9 @@ class QuietQueues:
         except BaseException:
             self.names = frozenset()
             raise
-        self._depths, self._beats, self._revision = depths, beats, fleet.revision
+        self._depths = depths
+        self._beats = beats
+        self._revision = fleet.revision
         self.names = frozenset(
             name
             for name, depth in depths.items()

@@ -145,7 +145,9 @@ class _Network:
     """Compares the functions of one plan."""
 
     def __init__(self, control: Control, read: Recipe, planned: Plan, request: Request) -> None:
-        self._control, self._plan, self._request = control, planned, request
+        self._control = control
+        self._plan = planned
+        self._request = request
         self._files = {file.secret: file for item in read.spec.processors for file in item.env_file}
         self._name = name = planned.changes.network
         is_new = planned.changes.new
@@ -241,7 +243,8 @@ class _Network:
         return home
 
     def _serve(self, processor: str, sockets: list[_Socket], homes: Sequence[Control]) -> None:
-        request, folder = self._request, homes[0].settings.paths.run
+        request = self._request
+        folder = homes[0].settings.paths.run
         file = folder / "findings"
         file.touch()
         order = LocalRunOrder(
@@ -270,7 +273,8 @@ class _Network:
             )
 
     def _write(self, socket: _Socket, homes: Sequence[Control], folder: Path) -> SocketSample:
-        name, request = socket.report.socket, self._request
+        name = socket.report.socket
+        request = self._request
         writer = recorded_samples.SampleWriter(
             self._control, homes, self._applied, name, request.seconds
         )
@@ -286,7 +290,9 @@ class _Findings:
     """Reads the file of findings while it grows."""
 
     def __init__(self, file: Path, sockets: Sequence[_Socket], sentence: str) -> None:
-        self._file, self._position, self._sentence = file, 0, sentence
+        self._file = file
+        self._position = 0
+        self._sentence = sentence
         self._sockets = {socket.report.socket: socket for socket in sockets}
 
     def read(self) -> str:

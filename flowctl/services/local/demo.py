@@ -88,7 +88,8 @@ def order(number: int) -> dict[str, object]:
 def progress(control: Control) -> Progress:
     """Return which faults the user has removed; deleting a processor removes its fault."""
     specs = {item.name: item.spec for item in control.store.flows.processors(NETWORK)}
-    stock, price = specs.get("stock"), specs.get("price")
+    stock = specs.get("stock")
+    price = specs.get("price")
     is_repaired = price is None or price.source.code != _first_code()
     dead = dead_queue(socket_queue(NETWORK, "price", "price"))
     return Progress(
@@ -130,7 +131,8 @@ def _send_orders(settings: Settings, stop: threading.Event) -> None:
         for seconds in poll(0.25, stop=stop):
             due = int(_RATE * (seconds + 1 - math.cos(seconds / 5)))
             # After the machine was suspended, the missed orders are left out.
-            numbers, sent = range(max(sent, due - int(_RATE)), due), due
+            numbers = range(max(sent, due - int(_RATE)), due)
+            sent = due
             # The user may rename or delete `parse`, and undo that.
             with suppress(FlowError):
                 socket = sockets.find(control, f"{NETWORK}/parse.parse")

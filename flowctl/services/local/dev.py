@@ -106,7 +106,8 @@ def _read_when_valid(
     module = place.rpartition(" ")[2].partition(":")[0].replace(".", "/")
     names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
     file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
-    root, shown = project_around((file.parent if file else folder).resolve()), ""
+    root = project_around((file.parent if file else folder).resolve())
+    shown = ""
 
     def scan() -> _Stamps:
         found: dict[str, os.stat_result] = {}
@@ -206,12 +207,16 @@ class _Watcher:
         file: Path,
         report: Callable[[Status], None],
     ) -> None:
-        self._control, self._reader, self._recipe = control, reader, recipe
-        self._file, self._report = file, report
+        self._control = control
+        self._reader = reader
+        self._recipe = recipe
+        self._file = file
+        self._report = report
         self._stamps = self._scan()
         self._since: health.Before | None = None
         """The state before the latest change, until its outcome is known."""
-        self._began, self._waits_for = control.clock.monotonic(), ""
+        self._began = control.clock.monotonic()
+        self._waits_for = ""
         self._warnings: Sequence[str] = ()
         """Those of the latest change; only new ones are reported."""
         self._webhooks = WebhookServer(control)
@@ -223,14 +228,17 @@ class _Watcher:
             self._watch()
 
     def _watch(self) -> None:
-        pause, clock = _PAUSE, self._control.clock
+        pause = _PAUSE
+        clock = self._control.clock
         while not self.stop.wait(pause):
-            began, before = clock.monotonic(), self._stamps
+            began = clock.monotonic()
+            before = self._stamps
             self._stamps = self._scan()
             pause = min(_LONGEST_PAUSE, max(_PAUSE, 10 * (clock.monotonic() - began)))
             try:
                 if changed := {path for path, _ in before.items() ^ self._stamps.items()}:
-                    self._began, self._since = began, None
+                    self._began = began
+                    self._since = None
                     self._reload(sorted(map(os.path.relpath, changed)))
                 elif self._since:
                     self._follow(self._since)
@@ -242,7 +250,8 @@ class _Watcher:
 
     def apply(self, recipe: Recipe) -> None:
         """Apply a recipe; `run` reports the outcome."""
-        control, is_first = self._control, recipe is self._recipe
+        control = self._control
+        is_first = recipe is self._recipe
         self._recipe = recipe
         recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
         if is_first:
@@ -257,7 +266,8 @@ class _Watcher:
             self._report(Status(f"harmless: {note}"))
         since = health.before(control)
         applying.carry_out(control, plans)
-        self._since, self._waits_for = since, ""
+        self._since = since
+        self._waits_for = ""
 
     def _renew_secrets(self, spec: NetworkSpec) -> None:
         if any(processor.secrets() for processor in spec.processors):
@@ -308,7 +318,8 @@ class _Watcher:
         return self._control.clock.monotonic() - self._began
 
     def _scan(self) -> _Stamps:
-        processors, paths = self._recipe.spec.processors, astuple(self._control.settings.paths)
+        processors = self._recipe.spec.processors
+        paths = astuple(self._control.settings.paths)
         sources = [item.source for item in processors]
         folders = {(s.project or s.path, s.exclude) for s in sources if not s.url}
         found: dict[str, os.stat_result] = {}

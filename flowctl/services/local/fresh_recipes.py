@@ -36,7 +36,9 @@ class RecipeReader:
     """Keeps the next process ready, so that a read takes only the imports of the project."""
 
     def __init__(self, place: str, folder: Path, environ: Mapping[str, str]) -> None:
-        self._place, self._folder, self._environ = place, folder, environ
+        self._place = place
+        self._folder = folder
+        self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
 
     def prepare(self) -> subprocess.Popen[bytes]:
@@ -79,7 +81,8 @@ class RecipeReader:
 
     def close(self) -> None:
         """End the process."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process:
             with process:
                 kill_tree(process.pid, __name__)

@@ -34,7 +34,8 @@ def of_failure(source: Source, traceback: str) -> ProjectLine | None:
 
 def _originals(source: Source, ran: str) -> Iterator[Path]:
     """Yield the files of which a file that ran may be a copy: those whose path ends alike, the longest first."""
-    root, parts = Path(source.project or source.path), Path(ran).parts
+    root = Path(source.project or source.path)
+    parts = Path(ran).parts
     for start in range(1, len(parts)):
         if ".." not in parts[start:]:
             yield root.joinpath(*parts[start:])

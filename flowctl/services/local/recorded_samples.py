@@ -71,8 +71,10 @@ class SampleWriter:
         socket: str,
         seconds: float,
     ) -> None:
-        self._control, self._homes = control, homes
-        self._socket, self._seconds = socket, seconds
+        self._control = control
+        self._homes = homes
+        self._socket = socket
+        self._seconds = seconds
         specs = {
             socket_name(item.name, own.name): own
             for item in applied.processors
@@ -87,7 +89,8 @@ class SampleWriter:
         self, calls: Sequence[Call], file: Path, on_page: Callable[[], object]
     ) -> list[CallFinding]:
         """Write the calls that can run, and return findings for the others."""
-        records, untried = self._control.store.traffic.calls, []
+        records = self._control.store.traffic.calls
+        untried = []
         with file.open("wb") as lines:
             for page in call_pages.by_input_size(self._control, calls, _PAGE):
                 on_page()
@@ -140,7 +143,8 @@ class SampleWriter:
 
     def _streamed(self, call: Call) -> tuple[Value, ...] | None:
         """Return all values of a stream; None if they are not all recorded, or too many."""
-        streams, values = self._control.store.traffic.streams, list[Value]()
+        streams = self._control.store.traffic.streams
+        values = list[Value]()
         length = streams.passed([call.id])[call.id].count
         while len(values) < length <= _MOST_STREAMED and _size(values) <= MAX_VALUE:
             if not (page := streams.page([call.id], len(values))[0]):

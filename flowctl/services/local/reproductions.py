@@ -111,7 +111,8 @@ def _is_caused_by_input(found: Explanation) -> bool:
 
 def source(found: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
     """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
-    value, is_file = _literal(given), isinstance(recipe, Path)
+    value = _literal(given)
+    is_file = isinstance(recipe, Path)
     is_crash = found.type == "killed"
     imports = (
         "import json\n" * value.startswith("json.")

@@ -50,7 +50,8 @@ class Tail:
     """Follows the logs of this machine. Not thread-safe."""
 
     def __init__(self, log_filter: Filter, most: int = MOST_LINES) -> None:
-        self._filter, self._most = log_filter, most
+        self._filter = log_filter
+        self._most = most
         self._names = _names_pattern(log_filter.names)
         self._offsets: dict[Path, int] = {}
         self._first = True
@@ -70,7 +71,8 @@ class Tail:
         if len(found) > self._most:
             dropped += len(found) - self._most
             found = found[-self._most :]
-        first, self._first = self._first, False
+        first = self._first
+        self._first = False
         return Piece(
             lines=tuple(found),
             came=0 if first else came,
@@ -88,7 +90,8 @@ class Tail:
                 # A log that shrank was cut: it is read from its beginning.
                 begin = begin if begin <= size else 0
                 most = BACK if self._first else MOST_BYTES
-                start, left = begin, 0
+                start = begin
+                left = 0
                 if size - begin > most:
                     start = size - most
                     left = _lines_between(stream, begin, start) + 1  # and the one it begins within

@@ -126,7 +126,8 @@ class TaggedLines:
     """Filters new lines by tags. A run may get its tags after it has printed, so the newest other lines are kept."""
 
     def __init__(self, log_filter: Filter) -> None:
-        self._filter, self._kept = log_filter, list[Line]()
+        self._filter = log_filter
+        self._kept = list[Line]()
 
     def take(self, control: Control, new: Iterable[Line]) -> list[Line]:
         """Return those of the new and the kept lines whose runs match now."""
@@ -177,7 +178,8 @@ def follow(
     folder = control.settings.paths.logs
     offsets = {file: file.stat().st_size for file in files(folder, log_filter)}
     seen: dict[str, None] = {}
-    since, tagged = control.clock.now(), TaggedLines(log_filter)
+    since = control.clock.now()
+    tagged = TaggedLines(log_filter)
     for _ in poll(_PAUSE):
         # Read before the files, which then have the lines of these calls, if they were logged.
         printed = list(_printed_lines(control, replace(log_filter, since=since)))
@@ -266,13 +268,15 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
 
 def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
     """Return the lines of a log with their moments; `at` is that of lines before the first record."""
-    level, found = "info", []
+    level = "info"
+    found = []
     for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
         record = _record(raw)
         if record is None:
             found.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
             continue
-        at, level = _moment(record.get("at"), at), str(record.get("level", "info"))
+        at = _moment(record.get("at"), at)
+        level = str(record.get("level", "info"))
         if "stream" in record:
             found.append(_print_of(record, at, source))
             continue
@@ -388,7 +392,9 @@ def unknown_name_error(
 
 def _known_names(control: Control) -> list[str]:
     """Return the names that lines may be about."""
-    flows, fleet, network = control.store.flows, control.store.fleet, control.settings.network
+    flows = control.store.flows
+    fleet = control.store.fleet
+    network = control.settings.network
     return [
         *(processor.name for processor in flows.processors(network)),
         *(socket.name for socket in flows.sockets(network)),
@@ -401,7 +407,9 @@ def _known_names(control: Control) -> list[str]:
 
 class _Matcher:
     def __init__(self, log_filter: Filter, pattern: re.Pattern[str] | None) -> None:
-        self.since, self.until, self.pattern = log_filter.since, log_filter.until, pattern
+        self.since = log_filter.since
+        self.until = log_filter.until
+        self.pattern = pattern
         self.without_output = log_filter.without_output
 
     def __call__(self, line: Line) -> bool:

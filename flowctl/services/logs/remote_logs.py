@@ -93,7 +93,8 @@ class LogResponse:
         if self._same:
             yield Report(agent=self._agent, place=self._place, same=True)
             return
-        piece, matches = self._tail.poll(control), matcher(self._filter)
+        piece = self._tail.poll(control)
+        matches = matcher(self._filter)
         lines = [line for line in piece.lines if matches(line)]
         for begin in range(0, max(1, len(lines)), _LETTER_LINES):
             is_last = begin + _LETTER_LINES >= len(lines)
@@ -227,7 +228,8 @@ class MergedLogs:
     """Follows the logs of all hosts, merged. Not thread-safe."""
 
     def __init__(self, log_filter: Filter) -> None:
-        self._filter, self._tail = log_filter, Tail(log_filter)
+        self._filter = log_filter
+        self._tail = Tail(log_filter)
         self._hosts: HostLogs | None = None
         self._tagged = logs.TaggedLines(log_filter)
 
@@ -236,7 +238,8 @@ class MergedLogs:
         if self._hosts is None:
             log_filter = logs.restrict_filter(control, self._filter)
             self._tail, self._hosts = Tail(log_filter), request_logs(control, log_filter)
-        here, there = self._tail.poll(control), self._hosts.take(control)
+        here = self._tail.poll(control)
+        there = self._hosts.take(control)
         lines = self._tagged.take(control, [*here.lines, *there.lines])
         return msgspec.structs.replace(
             here,

@@ -63,7 +63,8 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     if not queried:
         return Unused()
     age = max(age, LEAST_AGE)
-    kind, query = RequestKind.UNUSED_IMAGES, ImageQuery(age)
+    kind = RequestKind.UNUSED_IMAGES
+    query = ImageQuery(age)
     request = OpenRequest(
         control.store, control.clock, kind, query, ImagesAnswer, lifetime=2 * ANSWER_TIMEOUT
     )

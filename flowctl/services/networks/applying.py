@@ -134,7 +134,8 @@ def carry_out(
     state, and their canaries are promoted. For errors, see `recipes.apply`, `rollouts.require_promotion` and
     `health.await_network`.
     """
-    is_changed, begun = False, list[Rollout]()
+    is_changed = False
+    begun = list[Rollout]()
     with within(timeout or None):
         since = health.before(control) if wait else health.NOTHING_BEFORE
         for planned in by_dependency(plans):
@@ -183,7 +184,8 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
 def _apply_with_new_names(control: Control, planned: Plan) -> None:
     from flowctl.services.networks import renaming  # only drafts rename processors
 
-    changes, spec = planned.changes, planned.recipe.spec
+    changes = planned.changes
+    spec = planned.recipe.spec
     recipes.check(control, planned)
 
     def act() -> None:
@@ -200,7 +202,8 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
 
 def _refresh(control: Control, planned: Plan, action: str) -> Applied:
     """Carry out a plan without changes: update comments, and copies of other networks."""
-    name, done = planned.changes.network, "nothing to change"
+    name = planned.changes.network
+    done = "nothing to change"
     with suppress(Denied):
         if recipes.apply_comments(control, planned, action):
             done = "comments changed"
@@ -261,7 +264,8 @@ def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
             before[name] |= (new - old) & before.keys()
             for other in (old - new) & before.keys():
                 before[other].add(name)
-    sorter, found = TopologicalSorter(before), list[str]()
+    sorter = TopologicalSorter(before)
+    found = list[str]()
     with suppress(CycleError):
         sorter.prepare()
     while ready := sorter.get_ready():

@@ -80,7 +80,8 @@ def defaults(planned: Plan) -> dict[str, Canary]:
 
 def _without_code(planned: Plan, others: list[str]) -> Plan:
     """Accept a plan that has no code for a canary, if it cannot make calls fail that succeed now."""
-    network, is_new = planned.changes.network, planned.changes.new
+    network = planned.changes.network
+    is_new = planned.changes.new
     if others and not is_new:
         raise Refused(
             f"network {network} cannot have a canary: only code and its environment can have two "
@@ -160,7 +161,8 @@ def withdraw(control: Control, rollout: Rollout, reason: str, term: int | None =
 def _end(
     control: Control, rollout: Rollout, state: RolloutState, reason: str, term: int | None
 ) -> bool:
-    network, is_promotion = rollout.network, state is RolloutState.PROMOTED
+    network = rollout.network
+    is_promotion = state is RolloutState.PROMOTED
     if control.author is not None:
         control.may_write(Right.DEVELOP, network)
     action = "promote" if is_promotion else "withdraw"

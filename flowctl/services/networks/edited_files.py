@@ -80,7 +80,8 @@ def written_copy_warnings(control: Control, changes: Changes) -> Iterator[str]:
 
     Hosts search those that the changes leave behind now; for the others, their last report counts.
     """
-    network, left = changes.network, set(_leaving_their_copy(changes))
+    network = changes.network
+    left = set(_leaving_their_copy(changes))
     copies = {agent.name: agent.resources.written_copies for agent in control.store.fleet.agents()}
     if left and (agents := _serving_agents(control, network, left)):
         with suppress(Denied):

@@ -89,7 +89,8 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     A run that ended without one returns its first failure, or else the outcome of the calls that took over from it
     in a debounce or join. It returns null if nothing failed and no value waits in a join.
     """
-    traffic, run_id = control.store.traffic, ids[0]
+    traffic = control.store.traffic
+    run_id = ids[0]
     count = traffic.calls.run_count(run_id)  # first: the last result may come meanwhile
     for call, found in traffic.calls.results_of(run_id, socket.exits):
         return Answer(id=call.id, socket=call.socket, status=call.status, result=found)

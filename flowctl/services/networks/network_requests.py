@@ -52,7 +52,8 @@ def request(control: Control, network: str, verb: str) -> Requested:
         NotFound: there is no such network.
         Refused: it fits none of its processors.
     """
-    members, desired = _members(control, network), _DESIRED[verb]
+    members = _members(control, network)
+    desired = _DESIRED[verb]
     found = [item for item in members if _fits(item, verb)]
     left = [item for item in members if item not in found]
     if not found:
@@ -60,7 +61,8 @@ def request(control: Control, network: str, verb: str) -> Requested:
             f"cannot {verb} network {network}: {_with_states(left)}",
             remedy=f"flowctl start network {network}",
         )
-    names, flows = [item.name for item in found], control.store.flows
+    names = [item.name for item in found]
+    flows = control.store.flows
     changed = change_log.record_network_change(
         control,
         network,
@@ -96,7 +98,8 @@ def restart(control: Control, network: str) -> Requested:
         NotFound: there is no such network.
         Refused: it has no processors.
     """
-    found, command = _members(control, network), f"flowctl restart network {network}"
+    found = _members(control, network)
+    command = f"flowctl restart network {network}"
 
     def work() -> tuple[list[Processor], Entry | None]:
         done = [control.store.flows.restart(network, item.name) for item in found]

@@ -78,7 +78,8 @@ def plan_change(draft: Draft, place: str) -> FileChange:
         Refused: it is the recipe of another network, or cannot be changed line by line.
     """
     file = expand(place)
-    text, folder = _text_of(file), file.absolute().parent
+    text = _text_of(file)
+    folder = file.absolute().parent
     present = recipes.parse_recipe(text, str(file), folder).spec
     if present.name != draft.network:
         raise Refused(

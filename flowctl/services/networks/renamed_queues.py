@@ -44,7 +44,8 @@ _FOLLOWED = timedelta(days=1)
 
 def follow(control: Control, *, is_complete: bool = False) -> int:
     """Move the messages in the queues of recent former names, or of all, and return how many were moved."""
-    history, now = control.store.renaming.history(), control.clock.now()
+    history = control.store.renaming.history()
+    now = control.clock.now()
 
     def is_followed(at: datetime) -> bool:
         return is_complete or now - at < _FOLLOWED
@@ -197,7 +198,8 @@ def present_sockets(
     control: Control, calls: Sequence[Call]
 ) -> dict[CallId, tuple[str, SocketName]]:
     """Return the present network and socket of each call, whose record keeps the names of its time."""
-    history, found = control.store.renaming.history(), {}
+    history = control.store.renaming.history()
+    found = {}
     for call in calls:
         named_at = call.received_at or call.finished_at or call.sent_at
         name = history.present(queue_of(call.network, call.socket), named_at)

@@ -43,7 +43,8 @@ def rename_processor(control: Control, address: str, new: str) -> str:
     """
     control.refuse_readonly()
     found = processors.find(control, address)
-    network, old = found.network, found.name
+    network = found.network
+    old = found.name
     control.may_write(Right.DEVELOP, network)
     _check_name(new)
     _check_use(control, network, old, new)
@@ -107,7 +108,9 @@ def _carry_out(control: Control, network: str, kind: str, old: str, new: str) ->
 
 def _rename(control: Control, change: Difference, entry: Entry) -> None:
     """Rename an object and write the entry in one transaction, then move the messages."""
-    old, new, network = str(change.before), str(change.after), entry.network
+    old = str(change.before)
+    new = str(change.after)
+    network = entry.network
     is_network = change.name.startswith("network/")
     secrets = _for_network(control, old, new) if is_network else []
     store = control.store
@@ -166,7 +169,8 @@ def change_renamed(
     control: Control, names: Mapping[str, str], spec: NetworkSpec, as_of: datetime | None = None
 ) -> None:
     """Rename processors of a network, then make it match `spec`; the transaction is that of the caller."""
-    flows, network = control.store.flows, spec.name
+    flows = control.store.flows
+    network = spec.name
     for old, new in names.items():
         renamed_uses.rename_processor(control, network, old, new)
     flows.apply(diff(flows.spec(network), spec), expect=None, as_of=as_of)

@@ -153,7 +153,8 @@ def await_verdict(
     def look() -> waiting.ConditionState:
         nonlocal rollout
         rollout = _read(control, rollout)
-        text, is_done = sentence(rollout), rollout.state is not RolloutState.RUNNING
+        text = sentence(rollout)
+        is_done = rollout.state is not RolloutState.RUNNING
         if is_done or fleet.leader(control):
             return waiting.ConditionState(is_done, text, "it continues: flowctl rollout status")
         text = f"canary {rollout.name} waits for a scheduler"

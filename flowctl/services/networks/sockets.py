@@ -171,7 +171,8 @@ def override(control: Control, name: str, code: str) -> Task:
     """Replace the code of a task; empty code restores the original."""
     control.refuse_readonly()
     found, users = task(control, name)
-    network, name = users[0].network, socket_name(found.processor, found.name)
+    network = users[0].network
+    name = socket_name(found.processor, found.name)
     control.may_write(Right.DEVELOP, network)
     change_log.record_network_change(
         control,

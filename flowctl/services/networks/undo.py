@@ -339,7 +339,8 @@ def _refuse_invalid(
 
 def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:
     """Change the network, in the transaction of the change log; sockets get their IDs of that time."""
-    flows, name = control.store.flows, planned.spec.name
+    flows = control.store.flows
+    name = planned.spec.name
     if planned.target is None:
         flows.delete_network(name)
         return

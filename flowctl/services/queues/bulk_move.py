@@ -40,5 +40,6 @@ def move_all(
     while left > 0 and some:
         progress(moved, total)
         some = backlog.move(control, source, target, limit=min(SLICE, left))
-        moved, left = moved + some, left - some
+        moved = moved + some
+        left = left - some
     return moved

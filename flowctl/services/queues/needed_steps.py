@@ -67,7 +67,8 @@ def _canvases_naming(
     control: Control, queues: Set[str], present: Callable[[str], str]
 ) -> Iterator[list[Canvas]]:
     """Yield in pages the canvases that may continue, and that have one of these queues anywhere."""
-    traffic, after = control.store.traffic, ""
+    traffic = control.store.traffic
+    after = ""
     while page := traffic.canvases.page(after):
         after = page[-1].id
         named = {own.id: own for own in page if not queues.isdisjoint(map(present, _queues(own)))}

@@ -54,7 +54,8 @@ def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRo
 
 def record(control: Control, queues: Iterable[str]) -> None:
     """Record that these queues have no consumer."""
-    now, note = control.clock.now(), "it has no consumer, and messages wait in it"
+    now = control.clock.now()
+    note = "it has no consumer, and messages wait in it"
     rows_ = [_row(QueueName(name)) for name in queues]
     control.store.events.add(
         [
@@ -102,7 +103,8 @@ def _row(queue: QueueName) -> QueueRow:
 
 def _events(control: Control, network: str) -> Iterator[Event]:
     for kind, action in _REMOVAL_EVENTS:
-        last, is_more = 0, True
+        last = 0
+        is_more = True
         while is_more:
             page = control.store.events.list(
                 kind=kind, action=action, network=network, since_id=last, limit=_PAGE

@@ -116,7 +116,8 @@ def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
 def rows_of(control: Control, network: str = "") -> list[QueueRow]:
     """Return the queues of all sockets and plugs, without a request to the broker."""
     flows = control.store.flows
-    sockets, plugs = flows.sockets(network), flows.plugs(network)
+    sockets = flows.sockets(network)
+    plugs = flows.plugs(network)
     direct = [QueueRow(item.queue, item.network, "socket", item.name) for item in sockets]
     carried = [
         QueueRow(item.queue, item.network, "plug", item.name, target=item.spec.target)
@@ -168,7 +169,8 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     network, name = split_name(word)
     network = network or control.settings.network
     dead = dead or name.endswith(DEAD)
-    role, owner = "dead" if dead else "", name.removesuffix(DEAD)
+    role = "dead" if dead else ""
+    owner = name.removesuffix(DEAD)
     exact = [row.name for row in rows if row.name == name and _is_role(row, role)]
     owned = [
         row.name
@@ -227,7 +229,8 @@ def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
 
 def ensure(control: Control, names: Iterable[str]) -> None:
     """Declare those of these queues that belong to sockets and plugs."""
-    flows, selected = control.store.flows, set(names)
+    flows = control.store.flows
+    selected = set(names)
     specs = specs_of(flows.sockets(), flows.plugs())
     declare(control, [spec for spec in specs if spec.name in selected])
 
@@ -296,7 +299,8 @@ def retry(
     """
     control.may_write(Right.SEND, network_of(queue))
     change_log.check_locks(control, [f"queue/{queue}"])
-    named, read = full_ids(control, queue, ids), partial(all_messages, control, queue)
+    named = full_ids(control, queue, ids)
+    read = partial(all_messages, control, queue)
     letters = letters_to_send(control, network_of(queue), read, named, limit)
     sent = return_letters(control, queue, letters)
     if not sent:

@@ -43,7 +43,8 @@ class Dispatcher:
         Raises:
             BrokerUnavailable: the messages are still due.
         """
-        timers, monotonic = self._control.store.timers, self._control.clock.monotonic
+        timers = self._control.store.timers
+        monotonic = self._control.clock.monotonic
         for queue in [queue for queue, at in self._full.items() if at <= monotonic()]:
             del self._full[queue]
             self._publish(timers.fire(1, [queue]))
@@ -57,7 +58,8 @@ class Dispatcher:
         if not fired:
             return
         reach("timer.fired")
-        control, reasons = self._control, {}
+        control = self._control
+        reasons = {}
         try:
             control.broker.publish([timer.outgoing for timer in fired], timeout=PUBLISH_TIMEOUT)
         except PublishFailed as error:
@@ -91,9 +93,12 @@ class CancelledTimers:
 
     def run(self, revision: int) -> int:
         """Apply new cancellations, each of which changes the revision; return the number of calls."""
-        store, now = self._control.store, self._control.clock.monotonic()
+        store = self._control.store
+        now = self._control.clock.monotonic()
         if now >= self._recheck_at:
-            self._position, self._revision, self._recheck_at = 0, None, now + RECHECK
+            self._position = 0
+            self._revision = None
+            self._recheck_at = now + RECHECK
         if revision == self._revision:
             return 0
         position, keys = store.traffic.cancels.cancelled_after(self._position)
@@ -103,5 +108,6 @@ class CancelledTimers:
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)
             count += backlog.release_held(self._control, store.traffic.waits.cancelled(keys))
-        self._position, self._revision = position, revision
+        self._position = position
+        self._revision = revision
         return count

@@ -96,7 +96,8 @@ def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Me
         return
     cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
     ids = [call.id for call, _ in letters]
-    fired, passed = traffic.joins.find_fired(ids), traffic.streams.passed(ids)
+    fired = traffic.joins.find_fired(ids)
+    passed = traffic.streams.passed(ids)
     present_origin = origin_finder(control, queue)
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
     ends = {
@@ -113,7 +114,8 @@ def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Me
 
 def end_overdue_values(control: Control, socket: Socket) -> float:
     """End a batch of the values whose join has timed out; return the seconds until the next ones are due."""
-    timeout, now = socket.spec.join.timeout, control.clock.now()
+    timeout = socket.spec.join.timeout
+    now = control.clock.now()
     first = control.store.traffic.joins.first_values(queue_of(socket.network, socket.name), BATCH)
     left = {call: timeout - (now - since).total_seconds() for call, since in first}
     if due := [call for call, seconds in left.items() if seconds <= 0]:
@@ -217,7 +219,8 @@ class _Destinations:
     """The sockets that the queues of a network lead to."""
 
     def __init__(self, control: Control, network: str) -> None:
-        flows, self._network = control.store.flows, network
+        flows = control.store.flows
+        self._network = network
         self.sockets = {socket.name: socket for socket in flows.sockets(network)}
         self.plugs = flows.plugs(network)
         self._links = control.store.traffic.unrun_calls.plugs_from(network)

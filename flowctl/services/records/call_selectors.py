@@ -65,7 +65,8 @@ def no_match(control: Control, call_filter: CallFilter) -> NotFound:
     """Return the error for selectors that match nothing; it names the versions that did run."""
     if not call_filter.version:
         text = printable(" ".join(call_filter.tags))
-        account, network = control.store.accounts.cached, scope(control)
+        account = control.store.accounts.cached
+        network = scope(control)
         remedy = _HIDDEN_TAGS if account and account.hides_payloads else _UNKNOWN_TAG
         message = f'no run matches "{text}"' + f" in network {network}" * bool(network)
         return NotFound("run", text, message=message, remedy=remedy)

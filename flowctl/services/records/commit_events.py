@@ -21,9 +21,11 @@ def batches_after(
 
     If no further ones exist, the last item is the position to continue from, without an event.
     """
-    clock, events = control.clock, control.store.events
+    clock = control.clock
+    events = control.store.events
     mark = events.relocate(mark)
-    newest, until = events.mark(), clock.monotonic() + LONGEST
+    newest = events.mark()
+    until = clock.monotonic() + LONGEST
     while newest > mark:
         found = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
         yield from found

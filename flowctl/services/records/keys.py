@@ -40,7 +40,8 @@ def ids_of_send(
     if not options.key:
         return ids
     control.may_send(socket.network, socket.name)
-    keys, network = control.store.traffic.keys, socket.network
+    keys = control.store.traffic.keys
+    network = socket.network
     present = {id_: id_ for id_ in ids}
     # Messages are accepted while the database is unavailable. Callers cannot use a key again.
     with suppress(StateUnavailable, StateDenied), within(TIMEOUT):

@@ -150,7 +150,8 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
         Refused: they include calls or messages that have not expired, and that another person locked.
     """
     control.refuse_readonly()
-    now, kept = control.clock.now(), {age.kind: age.seconds for age in ages(control)}
+    now = control.clock.now()
+    kept = {age.kind: age.seconds for age in ages(control)}
     for age in selected:
         if age.kind in ("calls", "trash"):
             control.may_write(Right.OPERATE, *([network] if network else control.limits()))
@@ -207,7 +208,8 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
         calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))
     ):
         return NO_LETTERS
-    flows, places = control.store.flows, renamed_queues.present_sockets(control, calls)
+    flows = control.store.flows
+    places = renamed_queues.present_sockets(control, calls)
     sockets = set(places.values())
     removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]

@@ -49,7 +49,8 @@ def recording(
     A single message keeps its tags for its worker, so that its sender need not wait for the disk a second time.
     Several messages keep them only if the database is unavailable.
     """
-    at, tags = control.clock.now() + timedelta(seconds=delay), control.store.tags
+    at = control.clock.now() + timedelta(seconds=delay)
+    tags = control.store.tags
     if len(made) == 1:
         yield made
         if not (has_reply and has_reply()):

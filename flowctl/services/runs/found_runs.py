@@ -154,7 +154,8 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
     }
     obstacle = cache(partial(_obstacle, control))
     for call in waiting:
-        status, detail = held.get(call.id, _OPEN[call.status]), sentences.get(call.id, "")
+        status = held.get(call.id, _OPEN[call.status])
+        detail = sentences.get(call.id, "")
         if status is RunStatus.RUNNING:
             detail = f"on {call.agent}" if call.agent else ""
         elif status is RunStatus.RETRYING:
@@ -164,7 +165,8 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace
         elif status is RunStatus.QUEUED:
             detail = obstacle(call.network, call.socket)
         elif status is RunStatus.JOIN and not detail and _has_decision(control, call):
-            status, detail = RunStatus.QUEUED, "it has a decision"
+            status = RunStatus.QUEUED
+            detail = "it has a decision"
         yield _place(status, call, detail)
 
 
@@ -174,7 +176,8 @@ def _has_decision(control: Control, call: Call) -> bool:
 
 def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
     """Return the calls whose messages are dead letters; in long queues, all that sent nothing over an error plug."""
-    present, found = renamed_queues.present_sockets(control, failed), set[str]()
+    present = renamed_queues.present_sockets(control, failed)
+    found = set[str]()
     queues = {call.id: dead_queue(queue_of(*present[call.id])) for call in failed}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         for queue, depth in backlog.due_depths(control, set(queues.values())).items():
@@ -243,7 +246,8 @@ def _obstacle(control: Control, network: str, socket: str) -> str:
 
 def _unrecorded(control: Control, match: Match) -> RunPlace:
     """Return the place of a run whose first message no worker has recorded; queues are counted, not read."""
-    queue, run = queue_of(match.network, match.socket), CallId(match.run_id)
+    queue = queue_of(match.network, match.socket)
+    run = CallId(match.run_id)
     timer = stored_calls.timer_of(control, run)
     queue = control.store.renaming.history().present(queue, match.at)
     if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed

@@ -117,7 +117,8 @@ def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
     letters: _Letters = {}
     for (network, name), some in replays.by_socket(control, calls).items():
-        queue, chosen = queue_of(network, name), {call.id: call for call in some}
+        queue = queue_of(network, name)
+        chosen = {call.id: call for call in some}
         # In the order of the queue: what is at its front is found at once.
         found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
         letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]

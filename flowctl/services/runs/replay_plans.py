@@ -79,8 +79,11 @@ class _Planner:
     """Reads the runs of the selected calls, some at a time."""
 
     def __init__(self, control: Control, call_filter: CallFilter, selected: Sequence[Call]) -> None:
-        self._control, self._filter, self._selected = control, call_filter, selected
-        self._calls, self._ids = control.store.traffic.calls, {call.id for call in selected}
+        self._control = control
+        self._filter = call_filter
+        self._selected = selected
+        self._calls = control.store.traffic.calls
+        self._ids = {call.id for call in selected}
         processors = control.store.flows.processors()
         self._canvases = {
             address_of(p.network, socket_name(p.name, START)) for p in processors if p.spec.canvas
@@ -108,7 +111,8 @@ class _Planner:
         """The same for those that have not ended."""
 
     def plan(self) -> ReplayPlan:
-        made, runs = self._plan, list(dict.fromkeys(call.run_id for call in self._selected))
+        made = self._plan
+        runs = list(dict.fromkeys(call.run_id for call in self._selected))
         made.runs = len(runs)
         for begin in range(0, len(runs), _RUNS):
             self._follow(self._lineage(runs[begin : begin + _RUNS]))
@@ -143,7 +147,9 @@ class _Planner:
 
     def _lineage(self, runs: Sequence[str]) -> Lineage:
         """Read runs, and those in which their values continue after a join by a field."""
-        calls, links, known = list[Call](), dict[str, str](), set(runs)
+        calls = list[Call]()
+        links = dict[str, str]()
+        known = set(runs)
         while runs:
             calls += (found := self._calls.of_runs(runs))
             values = [call.id for call in found if call.status is CallStatus.JOINED]
@@ -227,7 +233,8 @@ class _Planner:
 
     def _obstacles(self) -> Iterator[tuple[Skip, Sequence[Call]]]:
         """Yield the selected calls that cannot be repeated, by reason; the first reason counts."""
-        control, left = self._control, [c for c in self._selected if c.id not in self._skips]
+        control = self._control
+        left = [c for c in self._selected if c.id not in self._skips]
         yield Skip.UNFINISHED, [call for call in left if call.status not in TERMINAL]
         if self._filter.version:  # a tag names what is to run, also after a cancellation
             yield Skip.CANCELLED, [call for call in left if call.status is CallStatus.CANCELLED]
@@ -240,7 +247,8 @@ class _Planner:
         lost = [call for call in failed if call.id in missing and call.id not in self._skips]
         for (network, socket), some in replays.by_socket(control, lost).items():
             with suppress(Denied):
-                dead, ids = dead_queue(queue_of(network, socket)), {call.id for call in some}
+                dead = dead_queue(queue_of(network, socket))
+                ids = {call.id for call in some}
                 missing -= ids & replays.dead_letters(control, dead, ids).keys()
         yield Skip.NO_INPUT, [call for call in left if call.id in missing]
 
@@ -288,7 +296,8 @@ def _send(
 ) -> list[Repeat]:
     """Send calls as new runs, without those whose records have expired since the plan."""
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
-    around, messages = replays.collectors_around(control, socket), {}
+    around = replays.collectors_around(control, socket)
+    messages = {}
     gathers = [own for own in around if own.generator]
     due = schedules.due_times(control, calls)
     for call in calls:

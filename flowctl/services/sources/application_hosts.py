@@ -42,7 +42,8 @@ class Hosts:
 
 def read(control: Control, network: str) -> Hosts:
     """Return the hosts for the application of a network."""
-    settings, applied = control.settings, _applied(control, network)
+    settings = control.settings
+    applied = _applied(control, network)
     agents = control.store.fleet.agents()
     if not settings.shared:  # those that have ended are former names of this machine
         agents = [agent for agent in agents if agent.status not in _ENDED]

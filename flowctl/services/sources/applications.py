@@ -160,7 +160,8 @@ class Discovery:
         self, spec: ProcessorSpec, report: Report, copy: CopyDifferences, hosts: Hosts
     ) -> bool:
         """Return whether an application without a recipe runs in its directory, and report it."""
-        source, reason = spec.source, ""
+        source = spec.source
+        reason = ""
         if self._is_private:
             return True
         if hosts.applied and hosts.applied.source.project:
@@ -229,7 +230,8 @@ class Discovery:
 
     def _with_parts(self, spec: ProcessorSpec, report: Report) -> dict[str, Any]:
         """Return the source with the extras and groups that the import needs; a recipe only gets warnings."""
-        source, parts = spec.source, dict[str, list[str]]()
+        source = spec.source
+        parts = dict[str, list[str]]()
         with suppress(FlowError, OSError):  # the plan reports it
             found = optional_parts(
                 source, partial(_read, source), report.python, report.distributions
@@ -259,7 +261,8 @@ class Discovery:
 
 def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[str, Any]:
     """Return the keys with which executors use the directory and the interpreter that the import used."""
-    source, folder = spec.source, Path(spec.source.project, spec.source.path)
+    source = spec.source
+    folder = Path(spec.source.project, spec.source.path)
     paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
     watched = {*source.watch, *report.configuration, *_own_packages(folder, report)}
     keys: dict[str, Any] = {"python": report.python}
@@ -298,7 +301,8 @@ def _in_place_sentence(source: Source, report: Report, hosts: Hosts, reason: str
 
 def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
     """Refuse to run tasks in a directory of this machine, if they belong on other hosts."""
-    applied, upload = hosts.applied, source_line(source, "project")
+    applied = hosts.applied
+    upload = source_line(source, "project")
     if applied is None:
         if hosts.is_remote:
             raise Refused(

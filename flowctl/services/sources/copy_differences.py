@@ -34,7 +34,9 @@ class CopyDifferences:
     """Compares what the import of an application has used with the files that are uploaded."""
 
     def __init__(self, root: Path, report: Report, uploaded: Collection[str]) -> None:
-        self._root, self._report, self._uploaded = root, report, uploaded
+        self._root = root
+        self._report = report
+        self._uploaded = uploaded
         self._left_out = {*report.opened} - {*uploaded}
 
     def fatal(self) -> str:

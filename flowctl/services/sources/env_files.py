@@ -238,7 +238,9 @@ def _entries(text: str, source: str) -> Iterator[tuple[int, str, str | None, boo
 
 def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) -> tuple[str, bool]:
     """Return a value with its references replaced, and whether each had a value or a default."""
-    parts, position, is_complete = [], 0, True
+    parts = []
+    position = 0
+    is_complete = True
     while found := _REFERENCE.search(value, position):
         parts.append(value[position : found.start()])
         name, skips_empty, operator = found.groups()

@@ -230,7 +230,8 @@ class Repository:
 
 def read_module(source: Mapping[str, str]) -> str | None:
     """Return the text of the module of a `git` source; None if it is not on this host."""
-    url, ref = source.get("git", ""), source.get("ref", "HEAD")
+    url = source.get("git", "")
+    ref = source.get("ref", "HEAD")
     module = source["module"].partition(":")[0].replace(".", "/")
     base = posixpath.join(source.get("path", ""), module)
     if not url.startswith("file:///") or git_ref_problem(ref) or inner_path_problem(base):

@@ -43,7 +43,8 @@ def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processo
         control.may_write(Right.DEVELOP, found[0].network)
     except Denied:
         return []
-    code, moved = PlannedCode(control, Origin.RECIPE, lambda _file: None), []
+    code = PlannedCode(control, Origin.RECIPE, lambda _file: None)
+    moved = []
     for processor in found:
         source = processor.spec.source
         with suppress(Refused):  # the ref was deleted
@@ -53,7 +54,8 @@ def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processo
 
 
 def _move(control: Control, was: Processor, source: Source, command: str) -> None:
-    flows, network = control.store.flows, was.network
+    flows = control.store.flows
+    network = was.network
     present = flows.processor(was.name, network)
     if present.spec.source != was.spec.source:
         return  # another user has changed it since the repository was read

@@ -44,7 +44,9 @@ class PlannedCode:
     """Fixes and checks the code of one plan; each repository is listed once."""
 
     def __init__(self, control: Control, origin: Origin, read: Read) -> None:
-        self._origin, self._read, self._is_remote = origin, read, control.is_remote
+        self._origin = origin
+        self._read = read
+        self._is_remote = control.is_remote
         self._is_only_host = not control.settings.shared
         """Whether all agents run on this machine, and so lack the folders that it lacks."""
         self._listed: dict[str, dict[str, str] | None] = {}
@@ -100,7 +102,8 @@ class PlannedCode:
         return spec
 
     def _commit(self, spec: ProcessorSpec, present: ProcessorSpec | None) -> str:
-        source, was = spec.source, present.source if present else Source(kind=SourceKind.GIT)
+        source = spec.source
+        was = present.source if present else Source(kind=SourceKind.GIT)
         is_same_ref = (was.url, was.ref) == (source.url, source.ref)
         kept = was.commit if is_same_ref else ""
         if self._origin is Origin.RECIPE:

@@ -108,7 +108,8 @@ def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> 
     Raises:
         InvalidInput: the application cannot be imported, or has no tasks.
     """
-    folder, failed = Path(source.project, source.path), []
+    folder = Path(source.project, source.path)
+    failed = []
     framework = source.framework
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")

@@ -39,7 +39,8 @@ class ProjectCode:
     """The snapshots of one network: those in `blobs`, which are still to be stored, and stored ones."""
 
     def __init__(self, control: Control, spec: NetworkSpec, blobs: Blobs | None = None) -> None:
-        self._control, self._spec = control, spec
+        self._control = control
+        self._spec = spec
         self.blobs = dict(blobs or {})
         self.warnings: list[str] = []
         self._directory = cache(self._read_directory)
@@ -54,7 +55,8 @@ class ProjectCode:
             Refused: its snapshot is neither stored nor the content of the directory.
             InvalidInput: the directory cannot be read, or is too large.
         """
-        source, was = spec.source, (present or spec).source
+        source = spec.source
+        was = (present or spec).source
         if source.kind is not SourceKind.PROJECT:
             return spec
         snapshot = source.snapshot
@@ -221,7 +223,8 @@ class ProjectCode:
 
     def content(self, snapshot: str, path: str) -> bytes | None:
         """Return the content of a file of a snapshot; None if there is no such file."""
-        entries, place = self.entries(snapshot), ""
+        entries = self.entries(snapshot)
+        place = ""
 
         def blob(entry: StoredFile) -> bytes:
             return self._read(snapshot, [entry.digest])[entry.digest]
@@ -306,7 +309,8 @@ def _version_warnings(spec: ProcessorSpec, found: Dependencies, *, is_new: bool)
 
 def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:
     """Return the stored code of a network, to run it in a private instance."""
-    files, found = control.store.project_files, Blobs()
+    files = control.store.project_files
+    found = Blobs()
     for snapshot in {processor.source.snapshot for processor in spec.processors} - {""}:
         if owner := files.network_with(snapshot, spec.name):
             found |= files.blobs_of(owner, snapshot)

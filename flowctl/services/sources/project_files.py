@@ -91,7 +91,8 @@ def file_statuses(
     folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()
 ) -> Iterator[tuple[str, os.stat_result]]:
     """Yield the absolute path and the status of each file that `read_project` reads; raises OSError."""
-    root, hidden = Path(folder).resolve(), {os.path.realpath(path) for path in private}
+    root = Path(folder).resolve()
+    hidden = {os.path.realpath(path) for path in private}
     for path, status in _walk(root, exclude, hidden):
         yield f"{root}/{path}", status
 

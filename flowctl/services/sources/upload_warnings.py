@@ -27,7 +27,10 @@ class UploadWarnings:
         environ: Mapping[str, str],
     ) -> None:
         """`environ` has the variables that tasks get from the recipe and from the shell."""
-        self._spec, self._home, self._copy, self._environ = spec, home, copy, environ
+        self._spec = spec
+        self._home = home
+        self._copy = copy
+        self._environ = environ
         self._in_place = f"or run in place, by a recipe with `{source_line(spec.source, 'path')}`"
         self._dotenv = _values_by_file(copy.dotenv_files())
         self._new_files = copy.new_env_files(spec)

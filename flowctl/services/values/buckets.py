@@ -42,7 +42,8 @@ class Bucket:
     def __init__(self, url: str, client: Any, *, has_host_credentials: bool) -> None:
         from boto3.s3.transfer import TransferConfig
 
-        self._url, self._client = url, client
+        self._url = url
+        self._client = client
         self._has_host_credentials = has_host_credentials
         self._name, self._prefix, _ = parse(url)
         self._transfer = TransferConfig(
@@ -173,7 +174,8 @@ def parse(url: str) -> tuple[str, str, dict[str, str]]:
         parts = urlsplit(url)
     except ValueError as error:
         raise InvalidInput(f"invalid URL of a store: {error}", remedy=remedy) from error
-    options, prefix = dict(parse_qsl(parts.query)), parts.path.strip("/")
+    options = dict(parse_qsl(parts.query))
+    prefix = parts.path.strip("/")
     if "@" in url:
         raise InvalidInput(
             "the URL of a store must not contain credentials",

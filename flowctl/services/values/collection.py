@@ -97,7 +97,8 @@ def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:
     """Return the values in other stores than the database, for `delete_contents` after their rows are gone."""
     if len(set(control.store.schema())) > 1:
         return []
-    found, opened = [], cache(partial(open_value_store, control))
+    found = []
+    opened = cache(partial(open_value_store, control))
     for value in control.store.values.list_values():
         with suppress(FlowError, OSError):
             found += [(opened(value.store), value)] if value.store != DATABASE else []

@@ -82,7 +82,8 @@ def _stores_plain_values(control: Control) -> bool:
 
 
 def _write(payload: Payload, folder: str) -> Payload:
-    writer, kind = ValueWriter(folder), payload.content_type
+    writer = ValueWriter(folder)
+    kind = payload.content_type
     try:
         if isinstance(payload, ObjectPayload):
             body = writer.dump(payload.value)

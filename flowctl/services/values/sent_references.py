@@ -59,7 +59,8 @@ def _stored_ids(body: bytes, depth: int = 0) -> set[str]:
 
 
 def _readable(control: Control, ids: set[str]) -> set[str]:
-    token, account = control.token, None
+    token = control.token
+    account = None
     with suppress(StateUnavailable):  # a sender may reach only the broker
         account = control.store.accounts.cached
     if token and not token.may(Right.READ, next(iter(token.networks), "")):

@@ -138,7 +138,8 @@ def _missing(value_id: str, reason: str) -> NotFound:
 
 def delete_expired(control: Control) -> int:
     """Delete the expired values in the stores that this host can change, and return their number."""
-    deleted, unusable = 0, set[str]()
+    deleted = 0
+    unusable = set[str]()
     for value in control.store.values.expired():
         if value.store in unusable:
             continue

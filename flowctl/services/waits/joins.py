@@ -40,7 +40,8 @@ def list_joins(control: Control, network: str = "", processor: str = "") -> list
 
 def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     """Return the joins of one socket, including an empty one."""
-    traffic, place = control.store.traffic, _place(socket)
+    traffic = control.store.traffic
+    place = _place(socket)
     found = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
     found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
     if not found:
@@ -65,7 +66,8 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     """
     address, _, key = name.partition("@")
     socket = sockets.find(control, address)
-    place, keys = _place(socket), [key, field_key(canonical(key))]
+    place = _place(socket)
+    keys = [key, field_key(canonical(key))]
     piles = control.store.traffic.joins.piles(socket=place, keys=keys) if key else []
     if chosen := _join_rows(control, {place: socket}, piles):
         return chosen[0], control.store.traffic.joins.waiting_values(place, piles[0].key)

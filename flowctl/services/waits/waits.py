@@ -49,7 +49,8 @@ def list_waits(
     control: Control, network: str = "", processor: str = "", *, groups: int = GROUPS
 ) -> list[Wait]:
     """Return what waits in a network, or in all, by socket and reason."""
-    flows, chosen = control.store.flows, scope(control, network)
+    flows = control.store.flows
+    chosen = scope(control, network)
     found = of_sockets(
         control, flows.sockets(chosen, processor), flows.plugs(chosen), groups=groups
     )
@@ -111,7 +112,8 @@ def of_sockets(
     ):
         socket = places[QueueName(place)]
         if other := found.get((socket.queue, reason)):
-            count, oldest = count + other.count, oldest or other.oldest_at
+            count = count + other.count
+            oldest = oldest or other.oldest_at
             due = min(filter(None, (due, other.due_at)), default=None)
         found[socket.queue, reason] = Wait(
             network=socket.network, socket=socket.name, reason=reason, count=count,
@@ -192,7 +194,8 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     waiting = {call.id: call for call in calls if call.status in statuses}
     if not (ids := list(waiting)[:_MOST_EXPLAINED]):
         return {}
-    store, now = control.store, control.clock.now()
+    store = control.store
+    now = control.clock.now()
     pause = cache(partial(pause_of, control))
     found: dict[str, str] = {
         held.message.id: held_text(held, now, pause(held.socket))
@@ -209,7 +212,9 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
 
 
 def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
-    store, now, found = control.store, control.clock.now(), {}
+    store = control.store
+    now = control.clock.now()
+    found = {}
     for call_id, place, key in store.traffic.waits.joins_of(ids):
         network, name = split_queue(QueueName(place))
         socket = store.flows.socket(name, network)
@@ -237,7 +242,8 @@ def with_held(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 def _sent_steps(control: Control, calls: Sequence[Call]) -> Iterator[Call]:
     """Yield, as queued calls, the steps for whose results the canvases among these calls wait."""
-    traffic, statuses = control.store.traffic, (CallStatus.WAITING, CallStatus.FAILED)
+    traffic = control.store.traffic
+    statuses = (CallStatus.WAITING, CallStatus.FAILED)
     roots = [call for call in calls if call.status in statuses and call.outputs]
     if not (canvases := traffic.canvases.find([call.id for call in roots]) if roots else []):
         return

@@ -36,10 +36,12 @@ class OwnConnection:
     def __init__(self, driver: PostgresDriver, sockets: WorkerSockets, number: int) -> None:
         """Connect under a number; raise `BlockingIOError` if another worker has it."""
         self.number = number
-        self._driver, self._key = driver, sockets.key
+        self._driver = driver
+        self._key = sockets.key
         self._turn = threading.RLock()
         self._borrowers: set[WorkerChannel] = set()
-        self._limit, self._limit_due = 1, 0.0
+        self._limit = 1
+        self._limit_due = 0.0
         with ExitStack() as stack:
             listener = None
             try:
@@ -142,7 +144,8 @@ class BorrowedConnection:
     """The connection of another worker, with the methods of `OwnConnection`."""
 
     def __init__(self, channel: WorkerChannel, number: int) -> None:
-        self._channel, self.number = channel, number
+        self._channel = channel
+        self.number = number
 
     def begin(self, timeout: float) -> bool:
         """Keep the connection until `end`; return False if it is lost, or in use for `timeout` seconds."""
@@ -200,7 +203,8 @@ class _BorrowedCursor:
         return self._rows.popleft() if self._rows else None
 
     def fetchall(self) -> list[Any]:
-        rows, self._rows = self._rows, deque()
+        rows = self._rows
+        self._rows = deque()
         return list(rows)
 
     def close(self) -> None:

@@ -173,7 +173,8 @@ class PostgresDriver(Driver):
         self._dsn = self._options(url)
         self._passwords = passwords
         self._is_worker = is_worker
-        self._shortage, self._retry_at = "", 0.0
+        self._shortage = ""
+        self._retry_at = 0.0
         if is_worker:
             self._dsn["application_name"] = f"{self._dsn['application_name'][:50]}{WORKER}"
 
@@ -376,7 +377,8 @@ class PostgresDriver(Driver):
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete the rows whose columns are one of the keys."""
         row = "(" + ",".join(["%s"] * len(columns)) + ")"
-        marks, names = ",".join([row] * len(keys)), ", ".join(columns)
+        marks = ",".join([row] * len(keys))
+        names = ", ".join(columns)
         values = [value for key in keys for value in key]
         cursor.execute(f"DELETE FROM {table} WHERE ({names}) IN (VALUES {marks})", values)
 

@@ -51,7 +51,9 @@ class SharedPostgresDriver(PostgresDriver):
         self._present: Connection | None = None
         self._in_use: Connection
         self._began = self._used = self._review_at = 0.0
-        self._reviewed, self._busy_at, self._is_loaded = _now(), -inf, False
+        self._reviewed = _now()
+        self._busy_at = -inf
+        self._is_loaded = False
 
     def connect(self) -> Any:
         """Return what stands for the connection: each unit of work finds one when it begins."""
@@ -118,8 +120,11 @@ class SharedPostgresDriver(PostgresDriver):
     def _review(self, present: Connection) -> None:
         """Spread busy workers over the allowed connections, and gather calm ones at the first."""
         now = _now()
-        was_loaded, self._is_loaded = self._is_loaded, self._used >= BUSY * (now - self._reviewed)
-        self._used, self._reviewed, self._review_at = 0.0, now, now + REVIEW_INTERVAL
+        was_loaded = self._is_loaded
+        self._is_loaded = self._used >= BUSY * (now - self._reviewed)
+        self._used = 0.0
+        self._reviewed = now
+        self._review_at = now + REVIEW_INTERVAL
         # Twice in a row: after a change, all idle workers read at once and wait for each other.
         if is_busy := was_loaded and self._is_loaded:
             self._busy_at = now
@@ -153,7 +158,8 @@ class SharedPostgresDriver(PostgresDriver):
         return None
 
     def _change_to(self, connection: Connection | None) -> None:
-        former, self._present = self._present, connection
+        former = self._present
+        self._present = connection
         if former:
             former.close()
 

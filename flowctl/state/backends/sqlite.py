@@ -276,7 +276,8 @@ class SqliteDriver(Driver):
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> None:
         """Insert rows under a conflict rule; many in blocks, which bind a value that all share only once."""
-        names, rest = tuple(columns), len(rows) % _BLOCK
+        names = tuple(columns)
+        rest = len(rows) % _BLOCK
         if whole := len(rows) - rest:
             values = list(zip(*rows[:whole], strict=True))
             sizes = tuple(1 if _is_shared(column) else _BLOCK for column in values)
@@ -293,7 +294,8 @@ class SqliteDriver(Driver):
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> list[str]:
         """Insert rows under a conflict rule and return the ids of those that were written."""
-        sql, place = _insert(table, tuple(columns), rule), columns.index("id")
+        sql = _insert(table, tuple(columns), rule)
+        place = columns.index("id")
         return [row[place] for row in rows if cursor.execute(sql, row).rowcount]
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:

@@ -39,13 +39,15 @@ class StatementTimeout:
         """Watch nothing; the thread ends, so that it does not delay the exit."""
         self._over.set()
         with self._lock:
-            line, self._line = self._line, None
+            line = self._line
+            self._line = None
         if line is not None:
             line.close()
 
     def leave(self) -> None:
         """Reset in a forked child, which does not have the thread."""
-        line, self._line = self._line, None
+        line = self._line
+        self._line = None
         self._lock, self._over = threading.Lock(), threading.Event()
         if line is not None:
             line.close()

@@ -47,7 +47,8 @@ class WorkerChannel:
         """Exchange proofs of the key; they include both process IDs, so that a third cannot pass them on."""
         self._line.settimeout(timeout)
         credentials = self._line.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-        mine, theirs = struct.pack("i", os.getpid()), credentials[:4]
+        mine = struct.pack("i", os.getpid())
+        theirs = credentials[:4]
         self._line.sendall(challenge := os.urandom(_PROOF))
         self._line.sendall(hmac.digest(key, mine + theirs + self._read(_PROOF), "sha256"))
         expected = hmac.digest(key, theirs + mine + challenge, "sha256")

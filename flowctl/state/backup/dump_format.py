@@ -58,7 +58,8 @@ class DumpReader:
     """Reads the lines of a dump; `name` is that of the dump in error messages."""
 
     def __init__(self, lines: Iterator[str], name: str) -> None:
-        self._lines, self._name = lines, name
+        self._lines = lines
+        self._name = name
         self._number = 0
 
     def header(self) -> Header:

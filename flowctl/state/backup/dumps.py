@@ -172,7 +172,8 @@ class Dumps(Repository):
         )
 
     def _pages(self, table: type[Table], name: str = "") -> Iterator[Sequence[Any]]:
-        driver, source = self.database.driver, name or table_name(table)
+        driver = self.database.driver
+        source = name or table_name(table)
         names = ", ".join(f'"{column}"' for column in table._meta.columns)  # noqa: SLF001
         size = catalogue.TABLES[table_name(table)].page
         pages = driver.pages(self.database.cursor(), f'SELECT {names} FROM "{source}"', size)
@@ -224,10 +225,12 @@ class _Loading:
     def __init__(
         self, dumps: Dumps, reader: DumpReader, *, replace: bool, check: Callable[[], object]
     ) -> None:
-        self._dumps, self._database = dumps, dumps.database
+        self._dumps = dumps
+        self._database = dumps.database
         self._schema = Schema(dumps.database)
         self._reader = reader
-        self._replace, self._check_content = replace, check
+        self._replace = replace
+        self._check_content = check
         self._rows: dict[str, int] = {}
 
     def load(self) -> Loaded:
@@ -269,7 +272,8 @@ class _Loading:
                 )
 
     def _load_tables(self) -> None:
-        driver, line = self._database.driver, self._reader.next()
+        driver = self._database.driver
+        line = self._reader.next()
         while not line.startswith('{"rows"'):
             part = self._reader.read(line, TableHeader)
             self._check(part)

@@ -38,7 +38,8 @@ class Numbers(NamedTuple):
 
 def last_numbers(database: Database) -> Numbers:
     """Return the last numbers of a database; all are 0 if it is empty."""
-    driver, cursor = database.driver, database.cursor()
+    driver = database.driver
+    cursor = database.cursor()
     present = driver.tables(cursor)
     names = [name for name in map(table_name, ALL) if name in present]
     if not names:
@@ -54,7 +55,9 @@ def last_numbers(database: Database) -> Numbers:
 
 def continue_after(database: Database, former: Numbers) -> None:
     """Let all numbers grow beyond those of the replaced database, and notify daemons."""
-    driver, cursor, present = database.driver, database.cursor(), last_numbers(database)
+    driver = database.driver
+    cursor = database.cursor()
+    present = last_numbers(database)
     revision = max(former.revision, present.revision) + 1
     update(database, CounterRow, [_REVISION], value=revision)
     term = max(former.term, present.term)

@@ -63,14 +63,16 @@ class Approvals(Repository):
     def arrive(self, requests: Sequence[ApprovalRequest]) -> Arrived:
         """Hold the calls that have no decision yet."""
         lock_held(self.database, {request.held.socket for request in requests})
-        arrived, by_id = Arrived([], {}), {request.record.id: request for request in requests}
+        arrived = Arrived([], {})
+        by_id = {request.record.id: request for request in requests}
         for ids in chunks(sorted(by_id)):
             self._sort([by_id[id_] for id_ in ids], arrived)
         _hold(self.database, arrived.held)
         return arrived
 
     def _sort(self, requests: Sequence[ApprovalRequest], arrived: Arrived) -> None:
-        database, ids = self.database, [request.record.id for request in requests]
+        database = self.database
+        ids = [request.record.id for request in requests]
         fields = (CallRow.id, CallRow.status, CallRow.attempt, CallRow.received_at, CallRow.outputs)
         where = CallRow.id.in_(ids), SQL(f"NOT {IS_UNRUN}")
         records = {id_: rest for id_, *rest in select(database, fields, *where)}
@@ -140,7 +142,8 @@ class Approvals(Repository):
     @writing
     def release(self, ids: Collection[str]) -> list[Outgoing]:
         """Move decided calls to the outbox; return the messages to publish."""
-        database, row = self.database, HeldCallRow
+        database = self.database
+        row = HeldCallRow
         is_approval = row.call_id.in_(sorted(ids)), row.reason == HoldReason.APPROVAL, IS_OPEN
         held = select(database, [row.call_id, row.socket], *is_approval)
         lock_held(database, {socket for _, socket in held})
@@ -183,9 +186,12 @@ def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decisio
 
 def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
     """Store calls with their records, and their requests in the outbox; times become those of the server."""
-    now, held, rows = server_time(database), [], []
+    now = server_time(database)
+    held = []
+    rows = []
     for request in requests:
-        call, given = request.held, keep_whole(request.value)
+        call = request.held
+        given = keep_whole(request.value)
         due_at = call.due_at and now + (call.due_at - call.since)
         held.append((structs.replace(call, since=now, due_at=due_at), 0))
         rows.append(call_row(database, request.record, given.text, given.type))

@@ -36,7 +36,8 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     where = within(
         CallRow, id=call_filter.call_id, run_id=call_filter.run_id, parent=call_filter.parent
     )
-    processor, socket = call_filter.processor, call_filter.socket
+    processor = call_filter.processor
+    socket = call_filter.socket
     if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:
         where.append(is_named)
     else:

@@ -83,7 +83,8 @@ class CallOwners(Repository):
     def release(self, worker: str, ids: Sequence[CallId]) -> None:
         """End the leases of a worker on these calls."""
         for some in chunks(ids):
-            named, mine = CallOwnerRow.call_id.in_(some), CallOwnerRow.worker == worker
+            named = CallOwnerRow.call_id.in_(some)
+            mine = CallOwnerRow.worker == worker
             if delete(self.database, CallOwnerRow, named, mine, _IS_UNCLAIMED) < len(some):
                 _abandon_claims(self.database, named, mine)
 
@@ -97,7 +98,8 @@ class CallOwners(Repository):
     @reading
     def expired_claims(self, now: datetime, limit: int) -> list[Claim]:
         """Return claims whose leases have ended; those that a worker has released have none."""
-        where, order = [_IS_CLAIMED, CallOwnerRow.expires_at < now], (CallOwnerRow.expires_at,)
+        where = [_IS_CLAIMED, CallOwnerRow.expires_at < now]
+        order = (CallOwnerRow.expires_at,)
         return load(self.database, Claim, CallOwnerRow, *where, order=order, limit=limit)
 
     def reset_unattended(self) -> int:

@@ -107,7 +107,8 @@ class CallSamples(Repository):
 
     def _probe(self, which: CallFilter, exception: str, size: int) -> tuple[list[int], int]:
         """Return the numbers of matching calls among random ones, and an estimate of all matches."""
-        numbers, random = self._all_numbers(), Random(0)
+        numbers = self._all_numbers()
+        random = Random(0)
         probed: set[int] = set()
         found: list[int] = []
         for _ in range(MOST_READ // _PROBES):

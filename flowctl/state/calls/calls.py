@@ -420,7 +420,8 @@ class Calls(Repository):
 
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
         """Return calls with their results, oldest first."""
-        names, cut = Result.__struct_fields__, len(_LISTED)
+        names = Result.__struct_fields__
+        cut = len(_LISTED)
         query = (
             CallRow.select(*columns(CallRow, _LISTED), *columns(ResultRow, names))
             .join(ResultRow, JOIN.LEFT_OUTER, on=(ResultRow.call_id == CallRow.id))

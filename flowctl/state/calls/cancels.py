@@ -260,7 +260,8 @@ class Cancels(Repository):
 
         Those that apply only to another network than `network` still begin with its name.
         """
-        fields, order = (DroppedRow.seq, DroppedRow.id), (DroppedRow.seq,)
+        fields = (DroppedRow.seq, DroppedRow.id)
+        order = (DroppedRow.seq,)
         rows = select(self.database, fields, DroppedRow.seq > after, order=order)
         ids = [key.removeprefix(in_network(network, "")) for _, key in rows]
         return max([after, *(seq for seq, _ in rows)]), ids

@@ -87,7 +87,8 @@ class Canvases:
         rows = [(id_, False, encode(trees[id_])) for id_ in sorted(trees)]
         written = upsert(self._database, "canvas", ("id", "failed", "canvas"), rows, KEEP_ROW)
         self._created = set(map(CallId, written))
-        accepted, sent_at = [], {}
+        accepted = []
+        sent_at = {}
         for outcome in batch:
             if outcome.launch is None or outcome.launch.canvas.id in written:
                 accepted.append(outcome)
@@ -261,7 +262,8 @@ class Canvases:
             self._database.assume_running(ids)
             failed = dict.fromkeys(ids, False)
         else:
-            fields, order = (CanvasRow.id, CanvasRow.failed), (CanvasRow.id,)
+            fields = (CanvasRow.id, CanvasRow.failed)
+            order = (CanvasRow.id,)
             chosen = CanvasRow.id.in_(sorted(ids))
             failed = dict(select(self._database, fields, chosen, order=order, locked=True))
         trees = self._trees(failed)
@@ -271,7 +273,8 @@ class Canvases:
         """Complete full lists until none leads to another."""
         self._write_nodes(changes)
         while changes.arrivals:
-            arrivals, changes.arrivals = changes.arrivals, defaultdict(list)
+            arrivals = changes.arrivals
+            changes.arrivals = defaultdict(list)
             # A sender whose payloads are hidden would read its canvas without the arguments.
             trees = started | self._trees({canvas for canvas, _ in arrivals} - started.keys())
             for (canvas, path), cause in self._fill(arrivals):
@@ -282,14 +285,17 @@ class Canvases:
             self._write_nodes(changes)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
-        rows, changes.nodes = [(*node, 0) for node in changes.nodes], []
+        rows = [(*node, 0) for node in changes.nodes]
+        changes.nodes = []
         insert_new(self._database, "canvas_node", ("canvas", "path", "total", "arrived"), rows)
 
     def _fill(self, arrivals: dict[Place, list[Arrival]]) -> list[tuple[Place, CallId]]:
         """Store values; return the lists that are full now, with the call that completed each."""
-        rows, owners = [], {}
+        rows = []
+        owners = {}
         for place, values in arrivals.items():
-            canvas, path = place[0], path_text(place[1])
+            canvas = place[0]
+            path = path_text(place[1])
             for value in values:
                 id_ = f"{canvas}:{path}:{value.index}"
                 owners[id_] = place

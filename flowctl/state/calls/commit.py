@@ -302,7 +302,8 @@ def _events(
 
 def _attempt(outcome: Finished, row: Row) -> Attempt:
     """Return the report of a call that has started; its row has the times as microseconds."""
-    call, (received, started, finished) = outcome.call, times_of(row)
+    call = outcome.call
+    (received, started, finished) = times_of(row)
     status = row[_STATUS]
     if outcome.launch and outcome.launch.canvas.is_returned:  # its function has finished
         status = CallStatus.FINISHED.value

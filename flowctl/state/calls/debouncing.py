@@ -106,7 +106,8 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     found = database.execute(f"SELECT socket, since, successor, message {rows}").fetchall()
     if not found:
         return []
-    messages, outcomes = [], []
+    messages = []
+    outcomes = []
     collectors_of = cache(partial(read_collectors, database))
     for place, since, successor, text in found:
         messages.append(message := HeldCallRow.message.python_value(text))

@@ -68,7 +68,8 @@ class _Batch:
     """The changes that some values cause."""
 
     def __init__(self, database: Database, fresh: Mapping[CallId, Arrival]) -> None:
-        self._database, self._fresh = database, fresh
+        self._database = database
+        self._fresh = fresh
         self.places: dict[Place, list[Arrival]] = defaultdict(list)
         for arrival in fresh.values():
             self.places[arrival.slot.socket, arrival.slot.key].append(arrival)
@@ -80,7 +81,8 @@ class _Batch:
 
     def add(self, arrivals: Sequence[Arrival]) -> None:
         """Count the values of one gather, and run it if it is complete."""
-        first, counts = arrivals[0], self._counts
+        first = arrivals[0]
+        counts = self._counts
         leaves = [_leaf(arrival, arrival.call.id, arrival.slot) for arrival in arrivals]
         stored = _adopt(self._database, first, self._older)
         for leaf in (*stored, *leaves):
@@ -93,7 +95,8 @@ class _Batch:
             self._fire(arrivals, stored, used)
 
     def _fire(self, arrivals: Sequence[Arrival], stored: list[_Leaf], used: list[_Leaf]) -> None:
-        database, calls = self._database, {leaf.value[0] for leaf in used}
+        database = self._database
+        calls = {leaf.value[0] for leaf in used}
         last = next((own for own in reversed(arrivals) if own.call.id in calls), arrivals[-1])
         self.fired[last.call.id] = [leaf.value for leaf in used]
         self._counts.forget(last)
@@ -177,7 +180,9 @@ def _older_values(database: Database, arrivals: Collection[Arrival]) -> _Older:
 
 def _adopt(database: Database, arrival: Arrival, older: _Older) -> list[_Leaf]:
     """Move the older values of a fork to its join."""
-    own, key, leaves = arrival.ticket, arrival.slot.key, []
+    own = arrival.ticket
+    key = arrival.slot.key
+    leaves = []
     for (call, slot), ticket in older.get((own.collector, own.call_id), ()) if own else ():
         others = (entry for entry in slot.message.gathers if entry != ticket)
         named = structs.replace(ticket, collector=ticket.generator)
@@ -244,7 +249,8 @@ class _Counts:
 
     def drop_below(self, arrival: Arrival) -> None:
         """Remove the rows of its branches, which only late values leave incomplete."""
-        socket, prefix = arrival.slot.socket, f"{arrival.slot.key}/"
+        socket = arrival.slot.socket
+        prefix = f"{arrival.slot.key}/"
         for place in [own for own in self._rows if own[0] == socket and own[1].startswith(prefix)]:
             del self._rows[place]
         forget_progress(self._database, socket, arrival.slot.key)

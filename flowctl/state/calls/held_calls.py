@@ -86,7 +86,8 @@ class HeldCalls(Repository):
         self, query: HeldQuery, *, by_partition: bool = False, limit: int = 1000
     ) -> list[HeldCount]:
         """Return the numbers of held calls by socket and reason, and perhaps by partition, largest first."""
-        row, number = HeldCallRow, fn.COUNT(SQL("*"))
+        row = HeldCallRow
+        number = fn.COUNT(SQL("*"))
         keys = [row.socket, row.reason, *([row.partition] if by_partition else [])]
         found = row.select(number, fn.MIN(row.since).coerce(False), *keys)
         found = found.where(*_selection(query)).group_by(*keys)
@@ -109,7 +110,8 @@ class HeldCalls(Repository):
     @reading
     def missing_sockets(self) -> list[str]:
         """Return the sockets that have rows, but were removed or renamed."""
-        row, names = HeldCallRow, [""]
+        row = HeldCallRow
+        names = [""]
         while found := select(
             self.database, [row.socket], row.socket > names[-1], order=[row.socket], limit=1
         ):
@@ -149,10 +151,12 @@ class HeldCalls(Repository):
 
     @writing
     def _tidy(self, socket: str, must_leave: bool, *, keeps_backoff: bool) -> int:
-        database, row = self.database, HeldCallRow
+        database = self.database
+        row = HeldCallRow
         now = micros(database.clock.now())
         lock_held(database, [socket])
-        own, is_lost = row.socket == socket, row.lease.not_in(leased_ids(database))
+        own = row.socket == socket
+        is_lost = row.lease.not_in(leased_ids(database))
         update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
         released = []
         if must_leave:
@@ -170,7 +174,8 @@ class HeldCalls(Repository):
 
 
 def _selection(query: HeldQuery) -> list[Any]:
-    row, network = HeldCallRow, query.network
+    row = HeldCallRow
+    network = query.network
     where: list[Any] = [_IS_HELD]
     where += within(row, socket=query.socket, queue=query.queue, reason=query.reason or "")
     where += [row.socket > f"{network}.", row.socket < f"{network}/"] if network else []
@@ -195,7 +200,8 @@ def _fields(*, with_payload: bool) -> list[Any]:
 
 
 def _held_call(row: Row) -> HeldCall:
-    values, (message, *bare) = dict(zip(_PLAIN, row, strict=False)), row[len(_PLAIN) :]
+    values = dict(zip(_PLAIN, row, strict=False))
+    (message, *bare) = row[len(_PLAIN) :]
     if bare:
         message = Message.first(message, Value(b"", ""), SendOptions(run_id=bare[0]))
         message = structs.replace(message, attempt=bare[1])
@@ -235,7 +241,8 @@ def _row(call: HeldCall, turn: int) -> Row:
 
 def _remove(database: Database, ids: Collection[str]) -> list[HeldCall]:
     """Delete held calls, and return those that were still held; the calls behind them continue."""
-    row, removed = HeldCallRow, []
+    row = HeldCallRow
+    removed = []
     parts = [(row.call_id.in_(some), _IS_HELD) for some in chunks(sorted(ids))]
     lock_held(
         database, {name for where in parts for (name,) in select(database, [row.socket], *where)}

@@ -35,7 +35,8 @@ def write_across_runs(
     started: list[tuple[CallId, Call, Outgoing]] = []
     events: list[Event] = []
     for arrival in fresh.values():
-        call, used = arrival.call, fired[arrival.call.id]
+        call = arrival.call
+        used = fired[arrival.call.id]
         if not (arrival.field and used):
             continue
         main = _continuing(used)

@@ -46,7 +46,8 @@ T = TypeVar("T")
 
 def load_values(database: Database, *where: Any, limit: int | None = None) -> list[Contribution]:
     """Return the values that match all conditions, oldest first."""
-    names, order = Slot.__struct_fields__, (SlotRow.seq,)
+    names = Slot.__struct_fields__
+    order = (SlotRow.seq,)
     fields = [SlotRow.call_id, *columns(SlotRow, names)]
     rows = select(database, fields, *where, order=order, limit=limit)
     return [(call, Slot(**dict(zip(names, row, strict=True)))) for call, *row in rows]
@@ -131,7 +132,8 @@ def take(database: Database, calls: Sequence[str]) -> None:
 
 def close(database: Database, calls: Sequence[str]) -> None:
     """Mark waiting calls whose values were used by another call."""
-    now, one = micros(database.clock.now()), database.driver.parameter
+    now = micros(database.clock.now())
+    one = database.driver.parameter
     for some in chunks(calls):
         marks = ",".join([one] * len(some))
         database.execute(f"{CLOSE.format(one)} ({marks})", [now, *some])

@@ -150,7 +150,8 @@ class Joins(Repository):
 
     @reading
     def _piles(self, where: Sequence[Any], limit: int, field: Any) -> list[WaitingValues]:
-        since, join = fn.MIN(CallRow.at), (SlotRow.socket, SlotRow.key, SlotRow.argument)
+        since = fn.MIN(CallRow.at)
+        join = (SlotRow.socket, SlotRow.key, SlotRow.argument)
         query = (
             SlotRow.select(*join, fn.COUNT("*"), since, field)
             .join(CallRow, on=(CallRow.id == SlotRow.call_id))
@@ -158,7 +159,8 @@ class Joins(Repository):
             .group_by(*join)
             .order_by(since)
         )
-        rows, names = self.database.rows(query.limit(limit)), WaitingValues.__struct_fields__
+        rows = self.database.rows(query.limit(limit))
+        names = WaitingValues.__struct_fields__
         return [WaitingValues(**dict(zip(names, row, strict=True))) for row in rows]
 
     @reading
@@ -221,7 +223,8 @@ class Joins(Repository):
     @reading
     def waiting_values(self, socket: str, key: str, limit: int = 50) -> list[Slot]:
         """Return the waiting values of one join, oldest first."""
-        where, order = exactly(SlotRow, socket=socket, key=key), (SlotRow.seq,)
+        where = exactly(SlotRow, socket=socket, key=key)
+        order = (SlotRow.seq,)
         return load(self.database, Slot, SlotRow, *where, order=order, limit=limit)
 
 
@@ -258,7 +261,8 @@ def _is_in_run(state: str) -> Any:
     """Return the condition that a call of the run has `failed`, or that nothing in it can still send a value."""
     other = CallRow.alias("other")
     # The concatenation keeps the planner from using the index of all calls with a status.
-    status, run = other.status.concat(""), other.select().where(other.run_id == CallRow.run_id)
+    status = other.status.concat("")
+    run = other.select().where(other.run_id == CallRow.run_id)
     if state == "failed":
         return fn.EXISTS(run.columns(SQL("1")).where(status == CallStatus.FAILED.value))
     # Whatever waits elsewhere, as for a decision or for an answer, may continue.
@@ -293,7 +297,8 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     looks = [(call,) for call in calls]
     lock_places(database, {(socket, key) for socket, key, *_ in look_up(database, _PLACE, looks)})
     rows = look_up(database, _PLACE, looks)  # again: a worker may have used some before the lock
-    due, fields = set(calls), {(socket, key): field for socket, key, _, field in rows}
+    due = set(calls)
+    fields = {(socket, key): field for socket, key, _, field in rows}
     most = Counter((socket, key) for socket, key, *_ in rows)
     waiting: Queues = {place: defaultdict(deque) for place in most}
     limits = [
@@ -336,7 +341,8 @@ def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Contri
 
     The calls whose values are not needed any more are added to `spent`.
     """
-    slot, replaces = arrival.slot, arrival.mode == "latest"
+    slot = arrival.slot
+    replaces = arrival.mode == "latest"
     queues = waiting[slot.socket, slot.key]
     queue = queues.setdefault(slot.argument, deque())
     if replaces:

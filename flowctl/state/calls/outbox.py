@@ -122,7 +122,8 @@ def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[
     """Return the unconfirmed messages that these calls send, oldest first."""
     found: dict[CallId, list[Outgoing]] = {}
     if owners:
-        fields, order = (OutboxRow.owner, *_MESSAGE), (OutboxRow.created_at,)
+        fields = (OutboxRow.owner, *_MESSAGE)
+        order = (OutboxRow.created_at,)
         rows = select(database, fields, OutboxRow.owner.in_(owners), order=order)
         for owner, queue, outgoing in rows:
             found.setdefault(owner, []).append(_message(queue, outgoing))

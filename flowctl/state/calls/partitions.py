@@ -166,7 +166,8 @@ class Partitions(Repository):
     @reading
     def repeats(self, messages: Sequence[Message]) -> set[CallId]:
         """Return the IDs of those messages whose calls are held, run, or have run."""
-        column, ids = HeldCallRow.call_id, [message.id for message in messages]
+        column = HeldCallRow.call_id
+        ids = [message.id for message in messages]
         held = {
             id_
             for some in chunks(ids)
@@ -248,7 +249,8 @@ class Partitions(Repository):
 
     @idempotent_writing
     def _free_places(self, paused: Collection[str], sockets: Sockets) -> bool:
-        database, shared = self.database, _shared_limits(sockets)
+        database = self.database
+        shared = _shared_limits(sockets)
         lock_held(database, sockets)
         rows = self._unused_places(self.paused_partners(sockets).intersection(paused), sockets)
         take_places(database, [row[0] for row in rows])
@@ -320,7 +322,8 @@ def _insert(
     limited = [(n, call) for n, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
     limits = {(c.limit_name, c.limit_partition): sockets[c.socket].limit for _, c in limited}
     places = read_places(database, limits, now)
-    free, doubted = unclaimed_places(database, limits, places, now), {}
+    free = unclaimed_places(database, limits, places, now)
+    doubted = {}
     higher: dict[Partition, int] = {}
     for rank, number in sorted((rank_of(call.message.priority), n) for n, call in limited):
         call = calls[number]
@@ -430,7 +433,8 @@ def _give(
     """Mark calls as running under a lease, and return them in this order."""
     if not (order := [*expired, *chosen]):
         return []
-    named, read = seq_in(database, order), "seq, socket, queue, starts, message"
+    named = seq_in(database, order)
+    read = "seq, socket, queue, starts, message"
     running = f"reason = 'running', starts = starts + 1, lease = {database.driver.parameter}"
     update = f"UPDATE held_call SET {running} WHERE {named}"
     if database.driver.shared:
@@ -440,7 +444,8 @@ def _give(
         rows = database.execute(f"SELECT {read} FROM held_call WHERE {named}").fetchall()
     limits = {socket: spec.limit for socket, spec in sockets.items() if spec.limit}
     single = {name for name, limit in limits.items() if limit.concurrency == 1 and not limit.rate}
-    decode, late = HeldCallRow.message.python_value, set(expired)
+    decode = HeldCallRow.message.python_value
+    late = set(expired)
     calls = {
         seq: TakenCall(
             Place(socket, seq, lease, socket in single), queue, decode(message), starts, seq in late

@@ -113,7 +113,8 @@ def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
     """Return the sockets that have one of these limits, and are paused or have a processor that takes no calls."""
     if not names:
         return set()
-    owner, networks = ProcessorRow, sorted({network_of(QueueName(name)) for name in names})
+    owner = ProcessorRow
+    networks = sorted({network_of(QueueName(name)) for name in names})
     paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
     is_likely = SocketRow.processor.in_([name for _, name in paused]) | IS_PAUSED
     fields = SocketRow.queue, SocketRow.spec, IS_PAUSED
@@ -220,7 +221,8 @@ def commit_places(database: Database, outcomes: Sequence[Finished], won: Collect
 
 
 def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
-    row, message = HeldCallRow, retry.message
+    row = HeldCallRow
+    message = retry.message
     own = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
     is_held = count(
         database, row, row.call_id == message.id, row.attempt == message.attempt, IS_OPEN

@@ -163,7 +163,8 @@ def note_inputs(
     """Do the same as `ReusedKeys.note_inputs` in the present transaction."""
     rows = _entries(database, network, inputs, delay)
     new = upsert(database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
-    row, recorded = TaskEntryRow, Fingerprints()
+    row = TaskEntryRow
+    recorded = Fingerprints()
     for some in chunks([_INPUT + id_ for id_ in inputs if _INPUT + id_ not in new]):
         where = row.network == network, row.id.in_(some)
         for entry_id, text in select(database, [row.id, row.body], *where):

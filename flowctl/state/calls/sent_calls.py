@@ -80,7 +80,8 @@ def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
 
 def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
-    network, now = sender.call.network, database.clock.now()
+    network = sender.call.network
+    now = database.clock.now()
     with_other_input = other_inputs(database, network, _keyed_inputs(sender, repeats))
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
@@ -134,7 +135,8 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     }
     if not keyed:
         return
-    keys, network = ReusedKeys(database), sender.call.network
+    keys = ReusedKeys(database)
+    network = sender.call.network
     ids = keys.present(network, list(keyed))
     cancelled = keys.cancelled_unstarted(network, list(ids.values()))
     if free := {first: last for first, last in ids.items() if last in cancelled}:

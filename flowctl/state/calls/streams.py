@@ -60,7 +60,8 @@ class Streams(Repository):
 
         `begin` writes the records of their calls, in the same transaction.
         """
-        database, rows = self.database, []
+        database = self.database
+        rows = []
         begin()
         forget(database, sent)
         for part in batch:
@@ -88,7 +89,8 @@ class Streams(Repository):
     @reading
     def page(self, ids: Sequence[CallId], start: int) -> tuple[list[Value], bool]:
         """Return recorded values from a position on, and whether more may follow; one of the calls has any."""
-        row, order = StreamValueRow, (StreamValueRow.position,)
+        row = StreamValueRow
+        order = (StreamValueRow.position,)
         where = [row.call_id.in_(list(ids)), row.position >= start]
         sizes = select(self.database, [row.size], *where, order=order, limit=_PAGE)
         if not sizes:

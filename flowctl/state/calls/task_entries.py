@@ -93,7 +93,8 @@ class TaskEntries(Repository):
     @idempotent_writing
     def replace(self, network: str, entry: Entry) -> None:
         """Store the entry of a task or a group; unlike `write`, this needs no right to read payloads."""
-        row, now = TaskEntryRow, micros(self.database.clock.now())
+        row = TaskEntryRow
+        now = micros(self.database.clock.now())
         delete(self.database, row, row.network == network, row.id == entry.id)
         values = network, *_recorded(entry)._replace(state=clean(entry.state)), now
         insert_rows(self.database, "task_entry", _COLUMNS, [values], "ON CONFLICT DO NOTHING")
@@ -122,7 +123,8 @@ class TaskEntries(Repository):
 
     @idempotent_writing
     def _expire_some(self, before: datetime, network: str) -> bool:
-        row, count = TaskEntryRow, TaskEntryRow.alias()
+        row = TaskEntryRow
+        count = TaskEntryRow.alias()
         advanced = count.select(SQL("1")).where(
             count.network == row.network,
             count.id == fn.SUBSTR(row.id, 1, CHORD_ID_LENGTH),
@@ -140,7 +142,8 @@ def commit_entries(database: Database, outcomes: Sequence[Finished], committed: 
             last = [item for item in own if any(e.chord == chord for e in item.entries)][-1]
             if last.chord_call is None:
                 continue
-            sender, (call, outgoing) = last.call.id, last.chord_call(chord)
+            sender = last.call.id
+            (call, outgoing) = last.chord_call(chord)
             write_calls(database, [call], FIRST)
             put(database, [(sender, outgoing)])
             committed.next_steps[sender] = (*committed.next_steps.get(sender, ()), outgoing)
@@ -152,7 +155,8 @@ def _recorded(entry: Entry) -> Entry:
 
 def _write(database: Database, network: str, entries: Sequence[Entry]) -> list[str]:
     """Return the chords that the entries complete."""
-    now, row = micros(database.clock.now()), TaskEntryRow
+    now = micros(database.clock.now())
+    row = TaskEntryRow
     # Sorted, so that transactions lock the rows in the same order.
     latest = sorted(
         {entry.id: entry._replace(state=clean(entry.state)) for entry in entries}.values()

@@ -87,7 +87,8 @@ class Timers(Repository):
 
         The keys are those of the table `dropped`.
         """
-        now, count = server_time(self.database), 0
+        now = server_time(self.database)
+        count = 0
         for network, calls, groups in cancelled_names(cancelled):
             inside = [TimerRow.queue > f"{network}.", TimerRow.queue < f"{network}/"]
             for column, values in (
@@ -153,7 +154,8 @@ class Timers(Repository):
         """
         fields = (TimerRow.queue, TimerRow.due_at, TimerRow.attempt, TimerRow.run_id)
         payload = (TimerRow.message,) if with_payload else ()
-        where, order = TimerRow.message_id == message_id, (TimerRow.in_trash,)
+        where = TimerRow.message_id == message_id
+        order = (TimerRow.in_trash,)
         rows = select(self.database, (*fields, *payload), where, order=order, limit=1)
         for queue, due_at, attempt, run_id, *whole in rows:
             bare = Message.first(CallId(message_id), Value(b"", ""), SendOptions(run_id=run_id))

@@ -76,7 +76,9 @@ class Waits(Repository):
         self, sockets: Iterable[str], queues: Iterable[str], latest: Iterable[str] = ()
     ) -> list[Total]:
         """Count what waits at sockets and for queues; the joins of `latest` also keep values that were used."""
-        database, looks, kept = self.database, {(s,) for s in sockets}, {(s,) for s in latest}
+        database = self.database
+        looks = {(s,) for s in sockets}
+        kept = {(s,) for s in latest}
         values = look_up(database, _VALUES, sorted(looks - kept))
         values += look_up(database, _UNUSED_VALUES, sorted(kept))
         timers = look_up(database, _TIMERS, [(queue,) for queue in queues])
@@ -100,7 +102,9 @@ class Waits(Repository):
         Raises:
             StateDenied: payloads are hidden.
         """
-        row, number, step = HeldCallRow, fn.COUNT(SQL("*")), 1
+        row = HeldCallRow
+        number = fn.COUNT(SQL("*"))
+        step = 1
         where: list[Any] = [row.socket == socket, row.reason == reason]
         if total > _MOST_COUNTED:
             step = next((n for n in _STEPS if total / n < _MOST_COUNTED / 4), _STEPS[-1])

@@ -73,13 +73,15 @@ class _DatabaseSession:
 
     def hang_up(self) -> None:
         """Close the connection in any state."""
-        connection, self.connection = self.connection, None
+        connection = self.connection
+        self.connection = None
         if connection is not None:
             self._driver.hang_up(connection)
 
     def leave(self) -> None:
         """Drop the connection inherited from a parent process."""
-        connection, self.connection = self.connection, None
+        connection = self.connection
+        self.connection = None
         if connection is not None:
             is_busy = self.working or not self.lock.acquire(blocking=False)
             self._driver.leave(connection, is_busy=is_busy)

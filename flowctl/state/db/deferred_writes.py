@@ -26,7 +26,8 @@ class DeferredWrites:
         """Accept inserts into these tables with exactly these columns, and deletions by these keys."""
         self.clock = database.clock
         self.publisher = database.publisher
-        self._inserts, self._deletes = inserts, deletes
+        self._inserts = inserts
+        self._deletes = deletes
         self.deleted: dict[str, Rows] = {}
         self.inserted: dict[str, Rows] = {}
         self.canvas = ""

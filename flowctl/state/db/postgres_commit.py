@@ -145,7 +145,8 @@ $$
 
 
 def _insert(table: str, defaults: Mapping[tuple[str, str], str]) -> str:
-    names, parameter = sorted(_INSERTS[table]), _PARAMETERS[table]
+    names = sorted(_INSERTS[table])
+    parameter = _PARAMETERS[table]
     values = [
         f"COALESCE({name}, {defaults[table, name]})" if (table, name) in defaults else name
         for name in names

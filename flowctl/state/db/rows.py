@@ -65,7 +65,8 @@ def select(
 
     `locked` rows cannot be changed by others until the transaction ends.
     """
-    table, locks = fields[0].model, locked and bool(database.driver.lock)
+    table = fields[0].model
+    locks = locked and bool(database.driver.lock)
 
     def build() -> Any:
         query = table.select(*fields).order_by(*order).limit(limit)
@@ -239,7 +240,8 @@ def status_events(
     database: Database, kind: str, objects: Iterable[Any], new: str, reason: str = ""
 ) -> list[Event]:
     """Return the events that `record_status` writes."""
-    now, why = database.clock.now(), f": {reason}" if reason else ""
+    now = database.clock.now()
+    why = f": {reason}" if reason else ""
     return [
         Event(
             id=0, at=now, kind=kind, object=item.name, action="status",

@@ -106,12 +106,14 @@ def _sides(
     database: Database, processors: Sequence[Processor]
 ) -> tuple[dict[str, Processor], dict[str, CanarySide]]:
     """Return the stable side of each processor, and the canaries of those in a rollout, by name."""
-    stable, canaries = {processor.name: processor for processor in processors}, {}
+    stable = {processor.name: processor for processor in processors}
+    canaries = {}
     for new in (processor for processor in processors if processor.rollout):
         ((old,),) = select(database, [ProcessorRow.stable], ProcessorRow.id == new.id)
         where = RolloutRow.id == new.rollout
         (rollout,) = load(database, Rollout, RolloutRow, where, order=(RolloutRow.id,))
-        spec, version = with_code_of(new.spec, old), rollout.previous[new.name]
+        spec = with_code_of(new.spec, old)
+        version = rollout.previous[new.name]
         stable[new.name] = replace(new, spec=spec, network_version=version)
         canaries[new.name] = CanarySide(
             rollout=rollout.id,
@@ -155,7 +157,8 @@ def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) 
     every = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in every if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
-    specs, limits = [plug.spec for plug in plugs], _shared_limits(every)
+    specs = [plug.spec for plug in plugs]
+    limits = _shared_limits(every)
     own = [plug for plug in plugs if plug.spec.source in mine or plug.spec.target in sharing]
     return frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams, limits))
 

@@ -83,7 +83,9 @@ class KnownRows(Generic[S]):
     def __init__(
         self, struct: type[S], table: Any, *order: Any, derived: Sequence[Any] = ()
     ) -> None:
-        self._struct, self._table, self._order = struct, table, order
+        self._struct = struct
+        self._table = table
+        self._order = order
         stored = tuple(name for name in struct.__struct_fields__ if name in table._meta.fields)  # noqa: SLF001
         self._fields: Sequence[Any] = [*columns(table, stored), *derived]
         self._names = tuple(field.name for field in self._fields)
@@ -93,7 +95,8 @@ class KnownRows(Generic[S]):
         """Return all rows, in the present unit of work."""
         kind = ("all", self._table, *self._names)
         statement = cached_sql(database, kind, self._order, self._query)
-        rows, known = database.execute(*statement).fetchall(), self._known
+        rows = database.execute(*statement).fetchall()
+        known = self._known
         values = [known.get(row) or self._convert(row) for row in rows]
         self._known = dict(zip(rows, values, strict=True))
         return values
@@ -123,7 +126,9 @@ class KnownProcessors:
 
     def read(self, database: Database) -> tuple[Processor, ...]:
         """Return all processors, in the present unit of work."""
-        bare, sockets, last = self._bare.read(database), self._sockets.read(database), self._last
+        bare = self._bare.read(database)
+        sockets = self._sockets.read(database)
+        last = self._last
         if (bare, sockets) == last[:2]:
             return last[2]
         own: dict[tuple[str, str], list[OwnSocket]] = defaultdict(list)
@@ -463,7 +468,8 @@ class Fleets(Repository):
         record(self.database, "agent", beat.name, "registered", plural(beat.slots, "slot"))
 
     def _lose(self, agents: Sequence[str]) -> None:
-        there, lost = DeploymentRow.agent.in_(list(agents)), DeploymentStatus.LOST
+        there = DeploymentRow.agent.in_(list(agents))
+        lost = DeploymentStatus.LOST
         events = [
             event
             for old in load(self.database, Deployment, DeploymentRow, there)

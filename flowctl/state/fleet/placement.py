@@ -66,7 +66,8 @@ class Placement:
         self._agents = agents
         self._claims = dict(claims)
         self._processors = processors
-        self._needs, self._sharing = needs, sharing
+        self._needs = needs
+        self._sharing = sharing
         self._left: dict[str, Amounts] = defaultdict(Amounts)
         self._left |= {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for claim in claims.values():
@@ -157,7 +158,8 @@ def _lack(left: Amounts, slots: int, needs: Reservation) -> str:
     """Return what is missing for so many executors, or an empty text."""
     if not 1 <= slots <= left.slots:
         return f"{plural(slots, 'slot')} requested, {max(0, left.slots)} free"
-    memory, gpus = slots * needs.memory, slots * needs.gpu
+    memory = slots * needs.memory
+    gpus = slots * needs.gpu
     if memory > max(0, left.memory):
         return f"{size(memory)} requested, {size(max(0, left.memory))} free"
     if gpus > max(0, left.gpus):
@@ -184,7 +186,8 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     for network, names in _by_network((step.network, step.deployment) for step in steps):
         named = [DeploymentRow.network == network, DeploymentRow.name.in_(names)]
         found += load(database, Deployment, DeploymentRow, *named)
-    needs, sharing = reservations(database), calls_per_executor(database)
+    needs = reservations(database)
+    sharing = calls_per_executor(database)
     claims = {
         (deployment.network, deployment.name): Claim(
             deployment.agent,
@@ -211,10 +214,8 @@ def reservations(database: Database) -> dict[Key, Reservation]:
 
 def calls_per_executor(database: Database) -> dict[Key, int]:
     """Return the `calls_per_executor` of the processors where it is not 1, also of removed ones."""
-    fields, text = (
-        (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec),
-        ProcessorRow.spec.cast("TEXT"),
-    )
+    fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
+    text = ProcessorRow.spec.cast("TEXT")
     is_set = text.contains('"calls_per_executor":') & ~text.contains('"calls_per_executor":1,')
     rows = select(database, fields, is_set)
     return {(network, name): spec.calls_per_executor for network, name, spec in rows}

@@ -54,7 +54,8 @@ class Scheduling(Repository):
 
         A lease that is still equal to `dead` counts as expired, whatever the clock says.
         """
-        present, now = self._lease(locked=True), server_time(self.database)
+        present = self._lease(locked=True)
+        now = server_time(self.database)
         until = now + timedelta(seconds=ttl)
         if present is None:
             row = {"name": "leader", "holder": holder, "term": 1, "expires_at": until}

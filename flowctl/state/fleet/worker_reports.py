@@ -149,7 +149,8 @@ class WorkerReports(Repository):
         self,
     ) -> tuple[dict[tuple[str, str], tuple[str, int, int]], set[tuple[str, int]]]:
         """Return worker, process and position by network and deployment, and the processes that stopped renewing."""
-        table, now = WorkerReportRow, server_time(self.database)
+        table = WorkerReportRow
+        now = server_time(self.database)
         fields = (table.network, table.deployment, table.worker, table.pid, table.last_cancellation)
         live = select(self.database, fields, _HAS_CONFIRMED, table.expires_at > now)
         expired = select(self.database, fields[2:4], _HAS_CONFIRMED, table.expires_at <= now)

@@ -91,7 +91,8 @@ def write_comments(database: Database, network: str, comments: Sequence[Comment]
     """Replace the comments of a recipe, and return the paths of those that differ."""
     where = NetworkRow.name == network
     rows = select(database, [NetworkRow.comments], where)
-    old, new = _by_path(rows[0][0] if rows else ()), _by_path(comments)
+    old = _by_path(rows[0][0] if rows else ())
+    new = _by_path(comments)
     paths = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
     if paths:
         update(database, NetworkRow, [where], comments=comments)
@@ -137,7 +138,8 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
 
 def last_version(database: Database, network: str) -> int:
     """Return the number of the newest version of a network; 0 if it has none."""
-    order, inside = (JournalRow.version.desc(),), JournalRow.network == network
+    order = (JournalRow.version.desc(),)
+    inside = JournalRow.network == network
     rows = select(database, [JournalRow.version], inside, order=order, limit=1)
     return int(rows[0][0]) if rows else 0
 

@@ -73,7 +73,8 @@ def _protect_approvals(database: Database, changes: Changes) -> None:
             for spec in (change.before, change.after)
         )
         if before and not after:
-            row, prefix = HeldCallRow, processor_queue_prefix(changes.network, change.name)
+            row = HeldCallRow
+            prefix = processor_queue_prefix(changes.network, change.name)
             own = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
             where = row.socket.in_(own), row.reason == HoldReason.APPROVAL
             if held := count(database, row, *where):
@@ -99,7 +100,8 @@ def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bo
 def _follow_targets(database: Database, changes: Changes) -> None:
     """Move the values that a plug has gathered to its new target, where the others will arrive."""
     for change in changes.of("plug", "update"):
-        before, after = change.before, change.after
+        before = change.before
+        after = change.after
         if not (isinstance(before, PlugSpec) and isinstance(after, PlugSpec)):
             continue
         if before.target == after.target:
@@ -126,7 +128,8 @@ def _begins(column: Any, prefix: str) -> Any:
 def _follow_zip(database: Database, changes: Changes) -> None:
     """Let the values of forks wait in the order of arrival if their join now pairs by that."""
     for change in changes.of("socket", "update"):
-        before, after = change.before, change.after
+        before = change.before
+        after = change.after
         if not (isinstance(before, SocketSpec) and isinstance(after, SocketSpec)):
             continue
         if not (before.join.follows_forks and after.join.by_arrival):

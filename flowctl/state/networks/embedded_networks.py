@@ -184,7 +184,8 @@ def follow_renaming(
     for network, name, spec in select(database, fields, _SPEC.contains('"wiring":[{')):
         # Within its own network, an address does not contain the network.
         start = address_prefix(home) if network == home else ""
-        ends, names = (old.removeprefix(start), new.removeprefix(start)), plugs if start else {}
+        ends = (old.removeprefix(start), new.removeprefix(start))
+        names = plugs if start else {}
         if not ends[0]:
             continue
         wiring = tuple(

@@ -129,7 +129,8 @@ def sockets(database: Database, *where: Any) -> list[Socket]:
 
 def agents(database: Database, network: str) -> tuple[AgentSpec, ...]:
     """Return the agents that the recipe of a network declares."""
-    mine, order = AgentSpecRow.network == network, (AgentSpecRow.name,)
+    mine = AgentSpecRow.network == network
+    order = (AgentSpecRow.name,)
     rows = select(database, [AgentSpecRow.spec], mine, order=order)
     return tuple(spec for (spec,) in rows)
 

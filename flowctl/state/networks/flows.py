@@ -291,7 +291,8 @@ class Flows(Repository):
         """
         lock_desired_state(self.database)
         present = self._present(network, processor, receipt)
-        network, processor = present.network, present.name
+        network = present.network
+        processor = present.name
         if not may_request(present.requested_status, desired):
             raise Refused(
                 f'cannot change processor "{processor}" from {present.requested_status} to {desired}'
@@ -325,7 +326,8 @@ class Flows(Repository):
         Raises:
             Refused: it would rename the processor, or remove a socket that has plugs.
         """
-        network, processor = present.network, present.name
+        network = present.network
+        processor = present.name
         if spec.name != processor:
             raise Refused(f'processor "{processor}" cannot be renamed')
         old = NetworkSpec(name=network, processors=(present.spec,))
@@ -384,7 +386,8 @@ class Flows(Repository):
 
     def _change(self, present: Processor, action: str, **values: Any) -> Processor:
         """Write columns of a processor, and the event of this change."""
-        network, name = present.network, present.name
+        network = present.network
+        name = present.name
         where = exactly(ProcessorRow, network=network, name=name)
         update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
         bump_revision(self.database, network)
@@ -421,7 +424,8 @@ class Flows(Repository):
         """
         lock_desired_state(self.database)
         present = self._present(network, processor, None)
-        network, processor = present.network, present.name
+        network = present.network
+        processor = present.name
         where = exactly(TaskRow, network=network, processor=processor, name=task)
         if not update(self.database, TaskRow, where, code=code):
             raise NotFound("task", task)
@@ -455,7 +459,8 @@ class Flows(Repository):
 
     def _expect(self, changes: diff.Changes, expect: int | None) -> None:
         rows = select(self.database, [NetworkRow.revision], NetworkRow.name == changes.network)
-        name, again = changes.network, "create a new plan"
+        name = changes.network
+        again = "create a new plan"
         if changes.new and rows:
             raise Conflict(f'network "{name}" was created meanwhile', remedy=again)
         if not changes.new and not rows:

@@ -73,7 +73,8 @@ def follow_network(database: Database, old: str, new: str) -> None:
 
     Its versions are numbered after those of a deleted network that had this name.
     """
-    inside, last = exactly(JournalRow, network=old), last_version(database, new)
+    inside = exactly(JournalRow, network=old)
+    last = last_version(database, new)
     are_versions = [*inside, JournalRow.version > 0]
     update(database, JournalRow, are_versions, network=new, version=JournalRow.version + last)
     update(database, JournalRow, inside, network=new)

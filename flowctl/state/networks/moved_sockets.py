@@ -83,7 +83,8 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
 
     Only a socket that returns continues the due times of its schedule.
     """
-    row, new = SocketIdentityRow, []
+    row = SocketIdentityRow
+    new = []
     fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope, SocketRow.created_at]
     for name, id_, scope, created_at in select(database, fields, SocketRow.network == network):
         if name not in added:
@@ -175,7 +176,8 @@ def _protect_streams(database: Database, changes: Changes) -> None:
             limit=1,
         )
         if unfinished:
-            name, call_id = plug_name(plug), unfinished[0][0]
+            name = plug_name(plug)
+            call_id = unfinished[0][0]
             raise Refused(
                 f"the plug {name} would get another name, while call {call_id} has yielded only a part of its values",
                 remedy=f'give the plug the `name` "{name}", let that call finish, or end its run: flowctl cancel --run {call_id}',

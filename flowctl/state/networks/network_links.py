@@ -127,7 +127,8 @@ def _check_cycles(database: Database, changes: Changes) -> None:
 def _connected_networks(between: Sequence[Plug], network: str) -> set[str]:
     """Return a network with all that plugs connect it with, directly or through others."""
     pairs = [{plug.network, network_in(_outer_end(plug.spec))} for plug in between]
-    found, size = {network}, 0
+    found = {network}
+    size = 0
     while len(found) > size:
         size = len(found)
         found.update(*(pair for pair in pairs if pair & found))

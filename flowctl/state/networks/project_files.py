@@ -103,7 +103,8 @@ class ProjectFiles(Repository):
             select(self.database, [LibraryRow.recipe]),
         )
         level = set(_SNAPSHOT.findall(encode(users))) & stored
-        folders, files = set[str](), set[str]()
+        folders = set[str]()
+        files = set[str]()
         while level:
             folders |= level
             blobs = self.read(network, level).values()

@@ -49,7 +49,8 @@ class QueueTraits(Repository):
     @reading
     def owner(self, queue: QueueName) -> tuple[Socket, Plug | None] | None:
         """Return the socket that consumes a queue, and the plug if it is that of one; None for other queues."""
-        database, network = self.database, network_of(queue)
+        database = self.database
+        network = network_of(queue)
         own = SocketRow.network == network
         if sockets := flow_queries.sockets(database, own, SocketRow.queue == queue):
             return sockets[0], None

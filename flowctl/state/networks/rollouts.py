@@ -99,7 +99,8 @@ class Rollouts(Repository):
 
         Call it in the transaction that records the changes in the journal. Also raises as `check` does.
         """
-        database, name = self.database, changes.network
+        database = self.database
+        name = changes.network
         lock_desired_state(database)
         self.check(name, planned.processors)
         chosen = ProcessorRow.network == name, ProcessorRow.name.in_(list(planned.processors))
@@ -182,7 +183,8 @@ class Rollouts(Repository):
         return Journal(self.database).keep(work)
 
     def _keep_one_side(self, rollout: Rollout, *, is_promoted: bool) -> Changes | None:
-        database, network = self.database, rollout.network
+        database = self.database
+        network = rollout.network
         mine = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
         changes = None if is_promoted else self._restore(network, mine)
         update(

@@ -109,7 +109,8 @@ class Secrets(Repository):
         return self._replace_executors(network, name)
 
     def _replace_executors(self, network: str, name: str) -> list[str]:
-        inside, stable = ProcessorRow.network == network, self.of_stable_sides(network)
+        inside = ProcessorRow.network == network
+        stable = self.of_stable_sides(network)
         users = [
             processor.name
             for processor in load(self.database, Processor, ProcessorRow, inside)

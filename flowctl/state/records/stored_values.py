@@ -119,7 +119,8 @@ class StoredValues(Repository):
     @idempotent_writing
     def share(self, ids: Sequence[str], network: str) -> None:
         """Let the accounts of a network read values that have reached it."""
-        own, networks = self._network_id(network), StoredValueRow.networks
+        own = self._network_id(network)
+        networks = StoredValueRow.networks
         for some in chunks(ids):
             where = [StoredValueRow.id.in_(some), ~networks.contains(own)]
             self.database.change(StoredValueRow.update(networks=networks.concat(own)).where(*where))

@@ -84,7 +84,8 @@ class Tags(Repository):
 
         `inherited` has each tag with the call that received it, by source and new run.
         """
-        database, row = self.database, RunTagRow
+        database = self.database
+        row = RunTagRow
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
         rows: list[TagRow] = []
@@ -202,7 +203,8 @@ class _Search:
     """The queries for one selector."""
 
     def __init__(self, database: Database, selector: Selector) -> None:
-        self._database, self._selector = database, selector
+        self._database = database
+        self._selector = selector
         reads_inputs = _reads_inputs(database)
         self._columns = ("value", "input_value") if reads_inputs else ("value",)
         self._keyed = {
@@ -291,7 +293,8 @@ def _has(row: Any, column: str, term: str) -> Any:
 
 def _key_matches(database: Database, key: str, *, with_webhooks: bool) -> Iterator[Match]:
     """Yield the runs of the calls with a key that are recorded, delayed or held."""
-    timer, held = TimerRow, HeldCallRow
+    timer = TimerRow
+    held = HeldCallRow
     ids = {call.id for call in _keyed_calls(database, key, with_webhooks=with_webhooks)}
     for some in chunks(sorted(ids)):
         delayed = [timer.run_id, timer.queue, timer.due_at]
@@ -308,7 +311,8 @@ def _key_matches(database: Database, key: str, *, with_webhooks: bool) -> Iterat
 
 def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[KeyedCall]:
     """Derive the calls of a key from all scopes of `call_ids`. The keys of webhooks may be fields of inputs."""
-    row, scopes = SocketRow, list[tuple[str, str]]()
+    row = SocketRow
+    scopes = list[tuple[str, str]]()
     tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
     modules = {task[:3]: task[3] for task in tasks}
     history = name_changes.history(database)

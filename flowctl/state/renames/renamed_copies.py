@@ -119,7 +119,8 @@ def check(database: Database, network: str, name: str, renamed: Sequence[Renamed
 
 def follow(database: Database, copy: RenamedCopy) -> None:
     """Let a copy, which still has its former name, refer to the new one of its original."""
-    network, original = copy.network, copy.original
+    network = copy.network
+    original = copy.original
     spec = flow_queries.processor(database, copy.old, network).spec
     changed = replace(spec, original=original, group=original.user, sockets=())
     _write(database, network, copy.old, changed)

@@ -37,7 +37,8 @@ def rename(database: Database, old: str, new: str) -> None:
     Raises:
         Refused: the user cannot see one of these networks.
     """
-    plugs, callers = _plugs(database, old), _callers(database, Address(old))
+    plugs = _plugs(database, old)
+    callers = _callers(database, Address(old))
     for plug in plugs:
         if not is_visible(database, plug.network):
             raise _hidden_refusal(f"a plug that you cannot see connects {_end(plug, old)}")

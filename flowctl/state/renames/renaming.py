@@ -187,7 +187,8 @@ class Renaming(Repository):
     def _plug(self, network: str, spec: PlugSpec, changed: PlugSpec) -> None:
         if changed == spec:
             return
-        was, name = plug_name(spec), plug_name(changed)
+        was = plug_name(spec)
+        name = plug_name(changed)
         values = {"name": name, "spec": changed, "queue": plug_queue(network, changed)}
         where = exactly(PlugRow, network=network, name=was)
         update(self.database, PlugRow, where, **values, **write_stamp(self.database))
@@ -277,7 +278,8 @@ class Renaming(Repository):
 
 def _to_queue(slot: Slot) -> Outgoing:
     """Return the message of a value for the queue that it came from."""
-    plug, network = slot.message.plug, network_of(slot.socket)
+    plug = slot.message.plug
+    network = network_of(slot.socket)
     return Outgoing(
         queue=QueueName(named_queue(network, plug) if plug else slot.socket), message=slot.message
     )

@@ -91,7 +91,8 @@ class Requests(Repository):
 
     @reading
     def _responses(self, request_id: str, limit: int | None) -> list[tuple[Any, ...]]:
-        fields, order = (DaemonResponseRow.id, DaemonResponseRow.body), (DaemonResponseRow.id,)
+        fields = (DaemonResponseRow.id, DaemonResponseRow.body)
+        order = (DaemonResponseRow.id,)
         mine = DaemonResponseRow.request_id == request_id
         return select(self.database, fields, mine, order=order, limit=limit)
 
@@ -148,5 +149,6 @@ class Requests(Repository):
         return self._open(now, DaemonRequestRow.kind == RequestKind.QUEUE, *where)
 
     def _open(self, now: datetime, *where: Any) -> list[Request]:
-        is_open, order = DaemonRequestRow.expires_at >= now, (DaemonRequestRow.id,)
+        is_open = DaemonRequestRow.expires_at >= now
+        order = (DaemonRequestRow.id,)
         return load(self.database, Request, DaemonRequestRow, is_open, *where, order=order)

@@ -50,7 +50,8 @@ class ActionRunner:
         if why := confirmation.refusal(action, action_state):
             self._screen.show_message(why, Tone.WARN)
             return
-        effect, chosen = action.effect, confirmation.applicable_targets(action, targets)
+        effect = action.effect
+        chosen = confirmation.applicable_targets(action, targets)
         assert effect is not None
         if effect.argument and not argument:
             self._screen.open_prompt(
@@ -98,7 +99,8 @@ class ActionRunner:
         targets: Sequence[Target],
     ) -> None:
         """Add the changed lines to the open confirmation, when they are known."""
-        screen, panel = self._screen, self._screen.panel
+        screen = self._screen
+        panel = self._screen.panel
 
         def show(lines: Sequence[Line]) -> None:
             question.extend([line(""), *lines])
@@ -135,7 +137,8 @@ class ActionRunner:
 
     def apply_staged(self) -> None:
         """Apply staged concurrency; to 0 only after a confirmation. Refused changes stay staged."""
-        screen, action = self._screen, self._screen.cockpit.registry["processor.scale"]
+        screen = self._screen
+        action = self._screen.cockpit.registry["processor.scale"]
         targets = [change.target for change in screen.stage.all()]
         if why := confirmation.refusal(action, screen.action_state(targets, ())):
             screen.show_message(why, Tone.WARN)
@@ -161,7 +164,8 @@ class ActionRunner:
 
     def do_undo(self) -> None:
         """Undo the user's last change."""
-        act, self._instead = self._instead, None
+        act = self._instead
+        self._instead = None
         if act:
             act()
         else:
@@ -178,7 +182,8 @@ class ActionRunner:
         act: Callable[[Control, Sequence[Entry]], Sequence[Entry]],
     ) -> None:
         """Reverse a change made in this session at once, and any other after a confirmation."""
-        screen, command = self._screen, f"flowctl {verb}"
+        screen = self._screen
+        command = f"flowctl {verb}"
 
         def job(control: Control) -> None:
             found = find(control.for_user("ui", command))
@@ -224,7 +229,8 @@ class ActionRunner:
 
     def _begin(self, job: Callable[[Control], None], command: str) -> None:
         """Run a change in a thread; it is pending until it returns."""
-        screen, self._instead = self._screen, None
+        screen = self._screen
+        self._instead = None
         number = self.pending_changes.begin(command, screen.now())
 
         def whole(control: Control) -> None:
@@ -272,11 +278,14 @@ class ActionRunner:
     ) -> None:
         """Run a function and report its result."""
         try:
-            message, tone = act(control), Tone.GOOD
+            message = act(control)
+            tone = Tone.GOOD
         except FlowError as error:
-            message, tone = confirmation.failure(error, whole=whole), Tone.BAD
+            message = confirmation.failure(error, whole=whole)
+            tone = Tone.BAD
         except Exception as error:  # noqa: BLE001 - an act that fails must not end the cockpit
-            message, tone = sentence(Unexpected(error)), Tone.BAD
+            message = sentence(Unexpected(error))
+            tone = Tone.BAD
         self._screen.report(message, tone, command)
 
 

@@ -71,7 +71,9 @@ class CommandLine:
     def __init__(
         self, screen: CommandScreen, navigation: Navigation, action_runner: ActionRunner
     ) -> None:
-        self._screen, self._navigation, self._action_runner = screen, navigation, action_runner
+        self._screen = screen
+        self._navigation = navigation
+        self._action_runner = action_runner
         self._names = Names()
 
     @property
@@ -139,7 +141,8 @@ class CommandLine:
 
     def do_prompt(self) -> None:
         """Open the prompt for a command."""
-        screen, words = self._screen, self.words
+        screen = self._screen
+        words = self.words
         self._read_names()
         screen.open_prompt(
             Question(

@@ -254,7 +254,8 @@ def _change(text: str, words: Words) -> Meaning:
             return Shell(_split(text))
     if len(given) > 1 and is_kind(given[0]):
         given = [f"{given[0]}/{word}" for word in given[1:]]
-    amounts, names = set[str](), []
+    amounts = set[str]()
+    names = []
     for word in given:
         name, equals, value = word.partition("=")
         amounts.add(value if equals else "")

@@ -54,7 +54,8 @@ class ObjectEditor:
     """Edits the recipes of objects."""
 
     def __init__(self, screen: PartScreen, action_runner: ActionRunner) -> None:
-        self._screen, self._action_runner = screen, action_runner
+        self._screen = screen
+        self._action_runner = action_runner
         self._command = self._warning = ""
         self._unapplied: editing.TextDraft | None = None
         """The last edited text, to continue with if it was not applied."""
@@ -72,13 +73,13 @@ class ObjectEditor:
         self._in_thread(read)
 
     def _edit(self, live: editing.TextDraft) -> None:
-        last, self._unapplied = self._unapplied, None
-        text, remark = live.text, None
+        last = self._unapplied
+        self._unapplied = None
+        text = live.text
+        remark = None
         if last and (last.name, last.live) == (live.name, live.live):
-            text, remark = (
-                last.text,
-                Remark("This is your last edit, which was not applied.", tone=Tone.WARN),
-            )
+            text = last.text
+            remark = Remark("This is your last edit, which was not applied.", tone=Tone.WARN)
             if last.problems:
                 words = "; ".join(str(replace(problem, line=0)) for problem in last.problems)
                 remark = Remark(words, last.problems[0].line)
@@ -88,7 +89,8 @@ class ObjectEditor:
         open_editor(self._screen, page)
 
     def _plan(self, live: editing.TextDraft, text: str) -> None:
-        screen, changed = self._screen, replace(live, text=text)
+        screen = self._screen
+        changed = replace(live, text=text)
         if text == live.text:
             screen.show_message("the text was not edited: nothing was changed")
             return
@@ -121,7 +123,8 @@ class ObjectEditor:
 
     def _in_thread(self, job: Callable[[Control], None]) -> None:
         """Run a function in a thread and report errors."""
-        screen, command = self._screen, self._command
+        screen = self._screen
+        command = self._command
 
         def on_error(error: FlowError) -> None:
             screen.report("; ".join(filter(None, (error.message, error.remedy))), Tone.BAD, command)

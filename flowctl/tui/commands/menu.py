@@ -49,7 +49,8 @@ _ACTIONS = ("actions", "context", "messages", "help", "queue.requeue")
 
 
 def _others(screen: CommandScreen) -> list[Option]:
-    navigation, cockpit = screen.navigation, screen.cockpit
+    navigation = screen.navigation
+    cockpit = screen.cockpit
     dead = ViewPlace("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
     key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}

@@ -38,7 +38,8 @@ class Navigation:
     """Opens views and remembers how they were left."""
 
     def __init__(self, screen: NavigationScreen, action_runner: ActionRunner) -> None:
-        self.screen, self._action_runner = screen, action_runner
+        self.screen = screen
+        self._action_runner = action_runner
         self._read: dict[tuple[ViewPlace, str], FeedReading] = {}
         """The data of the last views, shown at once when the user returns."""
         self._network = ""
@@ -97,7 +98,8 @@ class Navigation:
 
     def do_view(self, word: str) -> None:
         """Open a view; a view of a single network shows that of the selected object."""
-        views, target = self.screen.cockpit.views, self.screen.view.target()
+        views = self.screen.cockpit.views
+        target = self.screen.view.target()
         if target is None or word not in views or not views[word].one_network:
             self.go(ViewPlace(word))
             return
@@ -108,7 +110,8 @@ class Navigation:
 
     def do_enter(self) -> None:
         """Apply staged changes, or open the object under the cursor."""
-        screen, target = self.screen, self.screen.view.target()
+        screen = self.screen
+        target = self.screen.view.target()
         if screen.stage:
             self._action_runner.apply_staged()
         elif target is not None:

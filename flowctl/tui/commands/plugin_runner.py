@@ -79,7 +79,8 @@ class PluginRunner:
         return environment(cockpit.settings, readonly=cockpit.readonly)
 
     def _in_front(self, plugin: Plugin, target: Target | None) -> None:
-        screen, words = self._screen, plugin.program(target)
+        screen = self._screen
+        words = plugin.program(target)
         try:
             code = lend(screen.app, lambda: subprocess.call(words, env=self._environment()))
         except SuspendNotSupported:
@@ -90,7 +91,8 @@ class PluginRunner:
             screen.show_message(*_exit_message(plugin.name, code), command=plugin.line(target))
 
     def _behind(self, plugin: Plugin, target: Target | None) -> None:
-        screen, words = self._screen, plugin.program(target)
+        screen = self._screen
+        words = plugin.program(target)
         env = self._environment()
         shown = plugin.line(target)
 

@@ -96,7 +96,8 @@ class SplitView(Widget, inherit_bindings=False):
     def follow(self) -> None:
         """Show the object under the cursor; called whenever that may have changed."""
         screen = self.main_screen
-        view, (width, height) = screen.view, self.screen.size
+        view = screen.view
+        (width, height) = self.screen.size
         rows = self._list_height(height)
         has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
         target = view.target() if rows or (self.word and has_room) else None

@@ -112,7 +112,8 @@ class Tour(Bar):
     def _text(self, number: int) -> str:
         if number == len(_STEPS):
             return _END
-        step, view = _STEPS[number], self._main.view
+        step = _STEPS[number]
+        view = self._main.view
         if view.word != "graph":
             return _TO_GRAPH
         target = view.target()

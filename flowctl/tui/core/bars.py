@@ -174,7 +174,8 @@ def key_at(spans: Sequence[Span], x: int) -> str:
     """
     number, inside = span_at(spans, x)
     if number > 0 and spans[number].tone is Tone.DIM:
-        number, inside = number - 1, 0
+        number = number - 1
+        inside = 0
     if number < 0 or spans[number].tone is not Tone.KEY:
         return ""
     before = spans[number].text[: inside + 1]

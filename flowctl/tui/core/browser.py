@@ -42,12 +42,14 @@ class Browser(Dashboard):
 
     def draw(self) -> None:
         """Paint the panels for the selected row."""
-        is_other, self._selected = self._selected != self.grid.key, self.grid.key
+        is_other = self._selected != self.grid.key
+        self._selected = self.grid.key
         for tile in self.tiles:
             if isinstance(tile.body, Sheet):
                 tile.body.top = 0 if is_other else tile.body.top
                 tile.body.draw()
-        text, count = self.grid.filter.text, Span(str(len(self.grid.rows) or ""), Tone.DIM)
+        text = self.grid.filter.text
+        count = Span(str(len(self.grid.rows) or ""), Tone.DIM)
         self.tiles[0].note = [Span(f"/{text}", Tone.MATCH), Span(" "), count] if text else [count]
         self.paint_frame()
         if is_other:

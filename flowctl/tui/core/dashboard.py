@@ -113,12 +113,15 @@ class Dashboard(View):
 
     def set_tiles(self, *tiles: Tile) -> None:
         """Use these tiles, at least one; may be called again at any time."""
-        before, self.tiles = self.tiles, tiles
-        self.places, self._laid_out = {}, None
+        before = self.tiles
+        self.tiles = tiles
+        self.places = {}
+        self._laid_out = None
         self.body = self.focused_tile.body
         for tile in tiles:
             if tile not in before:
-                tile.body.styles.position, tile.body.display = "absolute", False
+                tile.body.styles.position = "absolute"
+                tile.body.display = False
         if self.frame.is_attached:
             self.remove_children([tile.body for tile in before if tile not in tiles])
             self.mount_all(tile.body for tile in tiles if tile not in before)
@@ -126,7 +129,8 @@ class Dashboard(View):
 
     def compose(self) -> Iterator[Widget]:
         """Create the frames, and the contents above them."""
-        self.frame.styles.position, self.frame.styles.height = "absolute", "100%"
+        self.frame.styles.position = "absolute"
+        self.frame.styles.height = "100%"
         yield self.frame
         yield from (tile.body for tile in self.tiles)
 
@@ -169,7 +173,9 @@ class Dashboard(View):
             if tile in shown:
                 x, y, width, height = shown[tile].shrink((1, 2, 1, 2))
                 styles = tile.body.styles
-                styles.offset, styles.width, styles.height = (x, y), width, height
+                styles.offset = (x, y)
+                styles.width = width
+                styles.height = height
         self.draw_frames()
         self.tiles_changed()
 
@@ -248,7 +254,8 @@ class Dashboard(View):
 
     def do_next_tab(self) -> None:
         """Show all tiles again; if they are shown, the next tab, without moving the focus."""
-        side, tabs = self.side_tile, self.tabs(self.side_tile)
+        side = self.side_tile
+        tabs = self.tabs(self.side_tile)
         if self.enlarged:
             self.do_enlarge()
         else:
@@ -312,7 +319,8 @@ def columns(area: Region, *sizes: float) -> list[Region]:
 def _split(room: int, sizes: Sequence[float]) -> Iterator[tuple[int, int]]:
     rest = max(0, room - sum(part for part in sizes if isinstance(part, int)))
     shares = sum(part for part in sizes if not isinstance(part, int))
-    start, exact = 0, 0.0
+    start = 0
+    exact = 0.0
     for part in sizes:
         exact += part if isinstance(part, int) else rest * part / shares
         end = min(room, round(exact))

@@ -38,7 +38,8 @@ class Explanations:
     """The explanations for a view; `show` is called when another one is known."""
 
     def __init__(self, view: View, show: Callable[[], None]) -> None:
-        self._view, self._show = view, show
+        self._view = view
+        self._show = show
         self._known: dict[ErrorKind, _Explained] = {}
         self._pending: list[ShownError] = []
         self._selectors = Selectors()
@@ -47,7 +48,8 @@ class Explanations:
     def select(self, selectors: Selectors) -> None:
         """Compare only the calls with these tags and this version."""
         if selectors != self._selectors:
-            self._selectors, self._known = selectors, {}
+            self._selectors = selectors
+            self._known = {}
 
     def reading(self, kind: ErrorKind) -> FeedReading:
         """Return the explanation or the error that prevented it; neither while it is computed."""

@@ -72,7 +72,9 @@ class ListView(View):
 
     def reader(self) -> Read:
         """Read the table of the kind."""
-        kind, which, selectors = self.kind, self.selection(), self.selectors()
+        kind = self.kind
+        which = self.selection()
+        selectors = self.selectors()
 
         def read(control: Control) -> Board:
             calls = selectors.applied(control, which.calls)
@@ -129,7 +131,8 @@ class ListView(View):
 
     def empty_reason(self) -> str:
         """Return why nothing is listed."""
-        grid, keys = self.grid, self.main_screen.cockpit.keymap
+        grid = self.grid
+        keys = self.main_screen.cockpit.keymap
         hidden = plural(len(grid.board.rows), self.kind)
         if grid.board.rows and grid.filter.text:
             return f"the filter hides {hidden}; `Esc` clears the filter"
@@ -147,7 +150,8 @@ class ListView(View):
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
-        total, shown = len(grid.board.rows), len(grid.rows)
+        total = len(grid.board.rows)
+        shown = len(grid.rows)
         many = plural(total, self.kind) if total == shown else f"{shown:,} of {total:,} {self.word}"
         found = [Span(many, Tone.STRONG)]
         if grid.filter.text:
@@ -242,7 +246,8 @@ class ListView(View):
 
     def do_fault(self, step: int) -> None:
         """Move to the next or previous object with a problem."""
-        rows, at = self.grid.rows, self.grid.at
+        rows = self.grid.rows
+        at = self.grid.at
         for distance in range(1, len(rows) + 1):
             found = (at + distance * step) % len(rows)
             if rows[found].is_fault:

@@ -178,7 +178,8 @@ _EXAMPLE = 'run = ["ssh", "{name}"]'
 def _action(
     source: Written, name: str, declaration: Mapping[str, Any], views: frozenset[str]
 ) -> Action:
-    view, kinds = declaration.get("in", ""), _as_list(declaration.get("on", []))
+    view = declaration.get("in", "")
+    kinds = _as_list(declaration.get("on", []))
     view = RENAMED.get(view, view)
     if view and view not in views:
         raise source.wrong([name, "in"], f'{name}: unknown view "{view}"',

@@ -60,7 +60,8 @@ class ScaleStaging:
     def reconcile(self, present: Iterable[Target]) -> None:
         """Compare with new data: remove what is reached, and update the present concurrency."""
         for target in present:
-            staged, has = self._staged.get(target.address), concurrency_of(target)
+            staged = self._staged.get(target.address)
+            has = concurrency_of(target)
             if staged is None or has is None:
                 continue
             if has == staged.desired:
@@ -70,7 +71,8 @@ class ScaleStaging:
 
     def take(self) -> list[Staged]:
         """Return everything staged, and clear it."""
-        found, self._staged = list(self._staged.values()), {}
+        found = list(self._staged.values())
+        self._staged = {}
         return found
 
     def spans(self) -> list[Span]:

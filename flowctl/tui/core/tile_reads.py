@@ -35,7 +35,10 @@ class TileFeed:
 
     def reset(self) -> None:
         """Discard the data, and the result of a read in progress: it is about another object."""
-        self.value, self.error, self.is_known, self._running = None, None, False, None
+        self.value = None
+        self.error = None
+        self.is_known = False
+        self._running = None
         self.expire()
 
     def expire(self) -> None:
@@ -48,7 +51,8 @@ class TileFeed:
         if self._running or self._age < (QUIET if stamp == self._stamp else self.every):
             return
         self._stamp, self._age, self._running = stamp, 0, object()
-        read, token = self.reader(), self._running
+        read = self.reader()
+        token = self._running
 
         def deliver(reading: FeedReading) -> None:
             view.call_later(self._take, token, reading)
@@ -64,7 +68,10 @@ class TileFeed:
         # What only a draft contains is not found, and has no data.
         error = None if isinstance(reading.error, NotFound) else reading.error
         is_news = not self.is_known or reading.value != self.value or error or self.error
-        self.value, self.error, self.is_known, self._running = reading.value, error, True, None
+        self.value = reading.value
+        self.error = error
+        self.is_known = True
+        self._running = None
         if error:
             self._stamp = None
         if is_news:

@@ -174,7 +174,8 @@ class View(Widget, inherit_bindings=False):
         state = (width, height, spans, self.body.extent, error and error.message)
         if state == self._framed:
             return
-        self._framed, self.body.visible = state, error is None
+        self._framed = state
+        self.body.visible = error is None
         lines = []
         if error is not None:
             advice = "retrying every second" if is_outage(error) else error.remedy

@@ -117,6 +117,7 @@ class History:
         return stop
 
     def _jump(self, at: int) -> Stop:
-        self._before, self._at = self._at, at
+        self._before = self._at
+        self._at = at
         self._trail = [self.here.place]
         return self.here

@@ -137,7 +137,9 @@ class Repeating(View):
 
         def __init__(self, target: Target, text: str, why: str = "", body: bytes = b"") -> None:
             super().__init__()
-            self.target, self.text, self.why = target, text, why
+            self.target = target
+            self.text = text
+            self.why = why
             self.body = body
 
     def do_edit(self) -> None:
@@ -168,7 +170,8 @@ class Repeating(View):
         if event.why:
             self.main_screen.show_message(event.why, Tone.WARN)
             return
-        action, target = self.main_screen.cockpit.registry["call.again"], event.target
+        action = self.main_screen.cockpit.registry["call.again"]
+        target = event.target
 
         def on_edited(text: str) -> None:
             if text.strip() == event.text:
@@ -218,7 +221,8 @@ class CallsView(ListView, Repeating):
 
     def call_filter(self) -> CallFilter:
         """Return the database filter; status, processor, run and version in the text filter apply to all calls."""
-        about, text = self.place.about, self.grid.filter.text
+        about = self.place.about
+        text = self.grid.filter.text
         found = CallFilter(network=self.selection().network)
         if about is not None:
             found = _about(found, about)
@@ -259,8 +263,10 @@ class CallsView(ListView, Repeating):
 
     def on_scrollable_moved(self) -> None:
         """Read older calls when the end becomes visible."""
-        grid, read = self.grid, len(self.grid.board.rows)
-        seen, is_filtered = grid.top + grid.page, bool(grid.filter.tests) or grid.faults
+        grid = self.grid
+        read = len(self.grid.board.rows)
+        seen = grid.top + grid.page
+        is_filtered = bool(grid.filter.tests) or grid.faults
         depth = rows_to_read(DEPTHS, self._depth, seen, len(grid.rows), is_filtered=is_filtered)
         if depth == self._depth or (depth > self._depth and read < self._depth):
             return
@@ -269,7 +275,8 @@ class CallsView(ListView, Repeating):
 
     def heading(self) -> list[Span]:
         """Show the number of recorded calls if only the newest are listed."""
-        found, board_ = super().heading(), self.grid.board
+        found = super().heading()
+        board_ = self.grid.board
         if board_.total > len(board_.rows):
             many = (
                 f"more than {MOST_COUNTED:,}"
@@ -337,7 +344,8 @@ class CallView(TextView, Repeating):
 
     def target(self) -> Target | None:
         """Return the call, as it was read."""
-        about, found = self.place.about, self.reading.value
+        about = self.place.about
+        found = self.reading.value
         if about is None or not isinstance(found, CallRecords):
             return about
         return Target("call", found.call.id, found.call.network, builtin(found.call))

@@ -37,7 +37,8 @@ class Detail(TextView):
 
     def target(self) -> Target:
         """Return the object, as it was read."""
-        about, found = _about(self), self.reading.value
+        about = _about(self)
+        found = self.reading.value
         document = found.document if isinstance(found, Sheet) else {}
         return Target(about.kind, about.name, about.network, document)
 

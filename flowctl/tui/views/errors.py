@@ -136,7 +136,8 @@ class Failures(ListView):
 
     def reader(self) -> Read:
         """Sum the newest failures."""
-        selected, explained = self.selection(), self._explanations.of
+        selected = self.selection()
+        explained = self._explanations.of
         selectors = self.selectors()
 
         def read(control: Control) -> Board:

@@ -121,7 +121,8 @@ class Events(EventList):
         if self.main_screen.stage or row is None:
             super().do_enter()
             return
-        kind, name = str(row.document["kind"]), str(row.document["object"])
+        kind = str(row.document["kind"])
+        name = str(row.document["object"])
         if is_kind(kind):
             about = Target(kind, name, str(row.document.get("network") or ""))
             self.main_screen.navigation.go(ViewPlace("describe", about), inside=True)

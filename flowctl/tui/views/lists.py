@@ -9,7 +9,9 @@ from flowctl.tui.core.view import View
 
 def _listing(kind_word: str, sentence: str, none: str = "") -> type[View]:
     class Listing(ListView):
-        word, words, kind = plural_of(kind_word), sentence, kind_word
+        word = plural_of(kind_word)
+        words = sentence
+        kind = kind_word
 
     Listing.none = none
     Listing.__name__ = Listing.__qualname__ = plural_of(kind_word).capitalize()

@@ -70,9 +70,11 @@ class Logs(SearchableView):
         self._former = place.filter == FORMER_LIFE
         """Whether to scroll to the previous start of the worker after the first lines."""
         self.dropped = 0
-        self._meter, self._lag = LineRateMeter(), 0.0
+        self._meter = LineRateMeter()
+        self._lag = 0.0
         self._unread: tuple[str, ...] = ()
-        self._piece, self._fresh = None, 0
+        self._piece = None
+        self._fresh = 0
 
     # Reading
 
@@ -108,7 +110,9 @@ class Logs(SearchableView):
         self._piece = value
         if value.first:
             self.scroll.book.clear()
-            self._meter, self.dropped, self._fresh = LineRateMeter(), 0, 0
+            self._meter = LineRateMeter()
+            self.dropped = 0
+            self._fresh = 0
         self._meter.add(value.at, value.came)
         self._lag = value.lag
         self._unread = value.unread

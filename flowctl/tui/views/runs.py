@@ -93,7 +93,8 @@ class Trace(ListView):
 
     def reader(self) -> Read:
         """Read all calls of the run, and the page of the selected one."""
-        about, width = self.place.about, self.size.width or self.app.size.width
+        about = self.place.about
+        width = self.size.width or self.app.size.width
         assert about is not None
         self._width = width
         self._selected = selected = self.grid.key.rpartition("/")[2]
@@ -104,7 +105,8 @@ class Trace(ListView):
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in found if call.id == (selected or about.name)]
             candidates += own_failures(found)
-            call, page = next(iter(candidates), found[0]), []
+            call = next(iter(candidates), found[0])
+            page = []
             with suppress(Denied, NotFound):
                 page = call_lines(queued.records(control, calls.find(control, call.id)))
             return _Run(board(table), summarize_run(found), call.id, page)
@@ -171,7 +173,8 @@ class FoundRuns(ListView):
 
     def reader(self) -> Read:
         """Search; only the first read searches the queues, which disturbs the consumers of RabbitMQ."""
-        terms, reads = self._terms, list[list[Match]]()
+        terms = self._terms
+        reads = list[list[Match]]()
 
         def read(control: Control) -> Board:
             found = tags.matches(control, selector(terms), search.ROWS + 1, in_queues=not reads)

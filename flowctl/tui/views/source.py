@@ -85,7 +85,9 @@ class SourceView(Browser):
 
     def reader(self) -> Read:
         """Read the source, its workers, and the code of the selected commit."""
-        about, history, last = self.place.about, self._history, self._seen
+        about = self.place.about
+        history = self._history
+        last = self._seen
         commit = self._commit.id if self._commit else ""
         assert about is not None
 
@@ -112,7 +114,8 @@ class SourceView(Browser):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the commits; fetch them if the source is new, or names an unknown one."""
-        source, now = value.source, self.main_screen.now()
+        source = value.source
+        now = self.main_screen.now()
         needed = source.url, source.module, source.path, source.commit
         if self._fetched != needed:
             self._fetched = needed
@@ -129,8 +132,10 @@ class SourceView(Browser):
         def use(history: GitHistory | None, found: Sequence[Commit], notice: Line) -> None:
             if self._fetched is not begun:
                 return
-            seen, is_first = self._seen, not self._commits
-            self._history, self._notice = history, notice
+            seen = self._seen
+            is_first = not self._commits
+            self._history = history
+            self._notice = notice
             self._commits = {commit.id: commit for commit in found}
             if is_first and seen and seen.current in self._commits:
                 self.grid.remembered = self.grid.remembered or seen.current
@@ -191,7 +196,8 @@ class SourceView(Browser):
         Raises:
             Refused: no commit is selected, or its code was not read yet.
         """
-        seen, commit = self._seen, self._commit
+        seen = self._seen
+        commit = self._commit
         if seen is None or commit is None or seen.commit != commit.id:
             raise Refused("no commit was read yet")
         names = (*commit.tags, *commit.branches)

@@ -22,7 +22,9 @@ class Workers(ListView):
 
     def reader(self) -> Read:
         """Read the workers, and the state of a processor without any."""
-        kind, which, about = self.kind, self.selection(), self.place.about
+        kind = self.kind
+        which = self.selection()
+        about = self.place.about
 
         def read(control: Control) -> Board:
             found = board(page(control, kind, which))

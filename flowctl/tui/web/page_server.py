@@ -37,7 +37,8 @@ class CockpitProcess(AppService):
 
     def __init__(self, words: Sequence[str], environment: Mapping[str, str], **more: Any) -> None:
         super().__init__(words[0], **more)
-        self._words, self._environment = words, environment
+        self._words = words
+        self._environment = environment
 
     def _build_environment(self, width: int = 80, height: int = 24) -> dict[str, str]:
         return {**super()._build_environment(width, height), **self._environment}

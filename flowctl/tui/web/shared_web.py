@@ -106,7 +106,8 @@ class SharedServer(PageServer):
 
     def __init__(self, words: Sequence[str], options: WebOptions, control: Control) -> None:
         super().__init__(words[0], options.host, options.port)
-        self._words, self._control = words, control
+        self._words = words
+        self._control = control
         self._is_encrypted = bool(options.certificate) or options.behind_proxy
         self._logins: dict[str, Login] = {}
         self._attempt = asyncio.Lock()

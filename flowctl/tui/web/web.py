@@ -58,7 +58,8 @@ class BrowserServer(PageServer):
     def __init__(self, command: str, port: int, guard: Guard) -> None:
         super().__init__(command, HOST, port)
         self._guard = guard
-        self._first, self._opened = command, False
+        self._first = command
+        self._opened = False
 
     async def answer(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         """Answer a request of the one browser."""

@@ -71,7 +71,8 @@ class Canvas(Widget, inherit_bindings=False):
         if lines:
             width = max(cell_len(line.text) for line in lines)
             self.styles.width = min(width, self.screen.size.width - x)
-            self.styles.height, self.styles.offset = len(lines), (x, y)
+            self.styles.height = len(lines)
+            self.styles.offset = (x, y)
         if list(lines) != self.lines:
             # The size on the screen follows only with the next layout: paint all, not what changed.
             self.lines = list(lines)
@@ -151,7 +152,9 @@ class Bar(Canvas):
 
         def __init__(self, bar: Bar, x: int, y: int) -> None:
             super().__init__()
-            self.bar, self.x, self.y = bar, x, y
+            self.bar = bar
+            self.x = x
+            self.y = y
 
     def on_click(self, event: events.Click) -> None:
         """Report the clicked cell."""
@@ -162,14 +165,16 @@ def strip(
     shown: Line, width: int, color_theme: ColorTheme, under: str = "", *, ascii_only: bool = False
 ) -> Strip:
     """Return a line in exactly `width` cells."""
-    segments, room = [], width
+    segments = []
+    room = width
     for text, tone in shown.spans:
         if room <= 0:
             break
         encodable = to_ascii(text) if ascii_only else text
         size = len(encodable) if encodable.isascii() else cell_len(encodable)
         if size > room:
-            encodable, size = set_cell_size(encodable, room), room
+            encodable = set_cell_size(encodable, room)
+            size = room
         segments += _underline(encodable, _style(color_theme.name, tone, under, shown.over))
         room -= size
     if room > 0:
@@ -181,7 +186,8 @@ def _underline(text: str, style: Style) -> list[Segment]:
     """Return a text as segments; spaces at its ends are not underlined."""
     if not style.underline or text == text.strip():
         return [Segment(text, style)]
-    word, bare = text.strip(), style + _BARE
+    word = text.strip()
+    bare = style + _BARE
     before = len(text) - len(text.lstrip())
     after = len(text) - len(word) - before
     parts = [(" " * before, bare), (word, style), (" " * after, bare)]

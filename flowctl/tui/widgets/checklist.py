@@ -23,8 +23,11 @@ class Checklist(Panel):
     ) -> None:
         """`items` are names with a description; `done` gets the names that were selected."""
         super().__init__()
-        self.title, self._items, self._done = title, items, done
-        self._selected, self._at = set(selected), 0
+        self.title = title
+        self._items = items
+        self._done = done
+        self._selected = set(selected)
+        self._at = 0
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the items, with a mark before those that are selected."""

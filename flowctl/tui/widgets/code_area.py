@@ -39,7 +39,8 @@ class CodeArea(TextArea, can_focus=False):
     """Whether a comparison with the painted lines is pending."""
 
     def __init__(self, text: str, *, is_python: bool) -> None:
-        self._is_python, self._indent = is_python, " " * (4 if is_python else 2)
+        self._is_python = is_python
+        self._indent = " " * (4 if is_python else 2)
         self._painted: list[Strip] = []
         self._toned: tuple[list[str], list[Line]] = [], []
         """Lines of text, and the same with tones."""
@@ -64,7 +65,8 @@ class CodeArea(TextArea, can_focus=False):
 
     def get_line(self, line_index: int) -> Text:
         """Return a line with colours, and with a dot for each control character."""
-        rows, painter = self.document.lines, cast("Painter", self.app)
+        rows = self.document.lines
+        painter = cast("Painter", self.app)
         if self._toned[0] != rows:
             self._toned = [*rows], highlight(rows) if self._is_python else [*map(line, rows)]
         found = Text(end="", no_wrap=True)
@@ -87,7 +89,8 @@ class CodeArea(TextArea, can_focus=False):
 
     def _paint_changes(self) -> None:
         self._is_due = False
-        before, self._painted = self._painted, [*map(self.render_line, range(self.size.height))]
+        before = self._painted
+        self._painted = [*map(self.render_line, range(self.size.height))]
         if len(before) != len(self._painted):
             super().refresh()
             return

@@ -64,9 +64,12 @@ class CodePanel(Panel):
 
     def __init__(self, page: Page) -> None:
         super().__init__()
-        self.page, self.title, self._remark = page, page.title, page.remark
+        self.page = page
+        self.title = page.title
+        self._remark = page.remark
         self.area = CodeArea(page.text, is_python=page.suffix == ".py")
-        self._start, self._is_used = self.area.text, False
+        self._start = self.area.text
+        self._is_used = False
         self._is_leaving = False
         """Whether the question about unsaved changes is shown."""
         self._keys: dict[str, tuple[str, Callable[[CodePanel], None]]] = {
@@ -110,14 +113,18 @@ class CodePanel(Panel):
     def place(self, screen: Size) -> None:
         """Fill the screen with the frame, the note and the keys."""
         width, height = screen
-        remark, note = _QUESTION if self._is_leaving else self._remark, list[Line]()
+        remark = _QUESTION if self._is_leaving else self._remark
+        note = list[Line]()
         if remark:
             where = f"line {remark.line}: " if remark.line else ""
             words = line((printable(f"{where}{remark.text}"), remark.tone))
             note = [line(" ", *row.spans) for row in wrap_words(words, width - 2)[:_NOTE_LINES]]
         room = max(3, height - 1 - len(note))
-        self.styles.width, self.styles.height, self.styles.offset = width, height, (0, 0)
-        self.area.styles.width, self.area.styles.height = max(1, width - 4), room - 2
+        self.styles.width = width
+        self.styles.height = height
+        self.styles.offset = (0, 0)
+        self.area.styles.width = max(1, width - 4)
+        self.area.styles.height = room - 2
         self.area.styles.offset = 2, 1 + len(note)
         state = [Span("changed", Tone.WARN)] if self.is_changed else []
         frame = box((), width, room, [Span(printable(self.title))], state, focused=True)
@@ -132,7 +139,8 @@ class CodePanel(Panel):
         """Press the key whose hint was clicked."""
         event.stop()
         event.prevent_default()
-        hints, x = [*self._hints()], event.x - 1
+        hints = [*self._hints()]
+        x = event.x - 1
         for key, name, words in zip(self._keys, hints[::2], hints[1::2], strict=True):
             if event.y == self.size.height - 1 and 0 <= x < len(name.text + words.text):
                 self.key(key, None)
@@ -161,7 +169,9 @@ class CodePanel(Panel):
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key of the editor, or pass it to the text."""
-        was_leaving, self._is_leaving, self._is_used = self._is_leaving, False, True
+        was_leaving = self._is_leaving
+        self._is_leaving = False
+        self._is_used = True
         if key == "ctrl+g" or (was_leaving and key == "y"):
             self._discard()
         elif was_leaving and key in ("escape", "enter", "n"):
@@ -184,7 +194,8 @@ class CodePanel(Panel):
 
     def paste(self, text: str) -> None:
         """Insert a pasted text with its lines."""
-        self._is_leaving, self._is_used = False, True
+        self._is_leaving = False
+        self._is_used = True
         self.area.type(text.replace("\r\n", "\n").replace("\r", "\n"))
         self.draw()
 

@@ -73,7 +73,8 @@ class Grid(Scrollable):
         """Show new data."""
         if board.kind != self.board.kind or board.columns != self.board.columns:
             self._widths = {}
-        self.board, self.stale = board, stale
+        self.board = board
+        self.stale = stale
         if self.marks:
             present = {row.key: row for row in board.rows}
             self.marks = {key: present[key] for key in self.marks if key in present}
@@ -86,7 +87,8 @@ class Grid(Scrollable):
         self.rows = self.arrange_rows()
         after = [row.key for row in self.rows]
         if self.remembered and self.remembered in after:
-            self.at, self.remembered = after.index(self.remembered), ""
+            self.at = after.index(self.remembered)
+            self.remembered = ""
         else:
             self.at = follow(before, here, after)
         self.draw()
@@ -151,7 +153,8 @@ class Grid(Scrollable):
         elif self.row is not None:
             if self.marks.pop(self.row.key, None) is None:
                 self.marks[self.row.key] = self.row
-            self.at, self.remembered = self.at + 1, ""
+            self.at = self.at + 1
+            self.remembered = ""
         self.draw()
 
     def mark_range(self) -> None:
@@ -159,7 +162,8 @@ class Grid(Scrollable):
         marked = [n for n, row in enumerate(self.rows) if row.key in self.marks]
         above = [n for n in marked if n < self.at]
         start = above[-1] if above else next((n for n in marked if n > self.at), self.at)
-        first, last = min(start, self.at), max(start, self.at)
+        first = min(start, self.at)
+        last = max(start, self.at)
         self.mark(self.rows[first : last + 1])
 
     def unmark(self) -> None:
@@ -211,7 +215,8 @@ class Grid(Scrollable):
 
 def _place_cells(slots: list[ColumnSlot], cells: list[str], tones: list[Tone]) -> list[Span]:
     """Return cells at the positions of their columns."""
-    spans, x = [], 0
+    spans = []
+    x = 0
     for slot, cell, tone in zip(slots, cells, tones, strict=True):
         text = cut(cell, slot.width, slot.key)
         text = pad(text, slot.width, right=slot.right)

@@ -27,7 +27,8 @@ class Panel(Canvas):
 
     def __init__(self) -> None:
         super().__init__()
-        self.top, self.open = 0, True
+        self.top = 0
+        self.open = True
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the content, at most `width` cells wide."""
@@ -89,7 +90,8 @@ class Panel(Canvas):
         inner = max([size(row.text) for row in lines] + [len(self.title) + 4, len(self.foot) + 2])
         width = min(most, inner + 4)
         height = min(screen.height - 2, len(lines) + 2)
-        self.styles.width, self.styles.height = width, height
+        self.styles.width = width
+        self.styles.height = height
         self.styles.offset = ((screen.width - width) // 2, max(0, (screen.height - height) // 2))
         self._paint_box(lines, width, height)
 
@@ -142,9 +144,14 @@ class Dialog(Panel):
         commands: Sequence[str], copy: Callable[[str], None],
     ) -> None:  # fmt: skip
         super().__init__()
-        self._lines, self._yes, self.title = lines, yes, title or "Are you sure?"
-        self._required_text, self._commands, self._copy = name, commands, copy
-        self.typed, self._missed = InputText(), False
+        self._lines = lines
+        self._yes = yes
+        self.title = title or "Are you sure?"
+        self._required_text = name
+        self._commands = commands
+        self._copy = copy
+        self.typed = InputText()
+        self._missed = False
         copying = "   Y: copy the command" if commands else ""
         self.foot = (
             "type the name, Enter   Esc: no" if name else f"y: yes   Enter, Esc, n: no{copying}"
@@ -221,7 +228,9 @@ class TextSheet(Panel):
         *, end: bool = False,
     ) -> None:  # fmt: skip
         super().__init__()
-        self.title, self.foot, self._lines = title, foot, lines
+        self.title = title
+        self.foot = foot
+        self._lines = lines
         self.top = _FAR if end else 0
         self.search: InputText | None = None
         """The search text; None if there is no search."""
@@ -240,7 +249,8 @@ class TextSheet(Panel):
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key: it edits the search text, or scrolls."""
-        typed, moves = self.search, key in ("up", "down", "pageup", "pagedown")
+        typed = self.search
+        moves = key in ("up", "down", "pageup", "pagedown")
         if typed is None and character == "/":
             self.search = InputText()
         elif typed is None or moves or key == "enter":
@@ -269,7 +279,8 @@ class Chooser(Panel):
         options: Callable[[str], Sequence[tuple[Line, Callable[[], None]]]],
     ) -> None:
         super().__init__()
-        self.title, self._options = title, options
+        self.title = title
+        self._options = options
         self.typed = InputText()
         self._chosen = self._first = 0
 
@@ -309,10 +320,12 @@ class Chooser(Panel):
             if found:
                 found[self._chosen][1]()
         else:
-            self.typed, self._chosen = self.typed.key(key, character), 0
+            self.typed = self.typed.key(key, character)
+            self._chosen = 0
             self.draw()
 
     def paste(self, text: str) -> None:
         """Insert a pasted text as one line."""
-        self.typed, self._chosen = self.typed.insert(" ".join(text.split("\n")).strip()), 0
+        self.typed = self.typed.insert(" ".join(text.split("\n")).strip())
+        self._chosen = 0
         self.draw()

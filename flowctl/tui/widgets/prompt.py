@@ -112,13 +112,16 @@ class Prompt(Canvas):
         """Request input."""
         self.question = question
         self.typed = InputText(question.start, len(question.start))
-        self._chosen, self._back, self._is_selected = -1, 0, question.is_proposal
+        self._chosen = -1
+        self._back = 0
+        self._is_selected = question.is_proposal
         self._offer()
         self.styles.display = "block"
 
     def close(self) -> None:
         """Hide the input line."""
-        self.question, self.offers = None, ()
+        self.question = None
+        self.offers = ()
         self.styles.display = "none"
 
     def key(self, key: str, character: str | None) -> None:
@@ -151,7 +154,8 @@ class Prompt(Canvas):
         self._is_selected = False
 
     def _edit(self, typed: InputText) -> None:
-        self.typed, self._chosen = typed, -1
+        self.typed = typed
+        self._chosen = -1
         self._offer()
         if self.question:
             self.question.changed(typed.text)
@@ -180,9 +184,11 @@ class Prompt(Canvas):
         """Paint the line with its cursor."""
         if self.question is None:
             return
-        text, at = self.typed.text, self.typed.at
+        text = self.typed.text
+        at = self.typed.at
         hint = (f" {self.question.hint}", Tone.DIM) if not text else ""
-        before, after = (text[:at], Tone.HERE if self._is_selected else Tone.PLAIN), text[at + 1 :]
+        before = (text[:at], Tone.HERE if self._is_selected else Tone.PLAIN)
+        after = text[at + 1 :]
         cursor = (text[at : at + 1] or " ", Tone.MATCH)
         self.paint([line((self.question.sign, Tone.HEAD), before, cursor, after, hint)])
 

@@ -19,14 +19,18 @@ class Scroll(Scrollable):
 
     def __init__(self) -> None:
         super().__init__()
-        self.book, self.line_filter, self.style_of = Book(), LineFilter(), Style()
+        self.book = Book()
+        self.line_filter = LineFilter()
+        self.style_of = Style()
         self.shown: list[LogLine | None] = []
         """The lines that match the filter, oldest first."""
-        self.follow, self.wrap = True, False
+        self.follow = True
+        self.wrap = False
         self.hit: LogLine | None = None
         """The current match."""
         self.matches = 0
-        self._top, self._left = 0, 0
+        self._top = 0
+        self._left = 0
         self._search_position: int | None = None
         """The line to scroll to as soon as the size is known."""
 
@@ -75,7 +79,8 @@ class Scroll(Scrollable):
 
     def _last_top(self, style: Style) -> int:
         """Return the first line of the last page."""
-        room, at = self.page, len(self.shown)
+        room = self.page
+        at = len(self.shown)
         while at > 0 and room > 0:
             at -= 1
             room -= len(self._rows(self.shown[at], style)) if self.wrap or style.pretty else 1
@@ -118,7 +123,8 @@ class Scroll(Scrollable):
         for at in range(begin - 1, -1, -1):
             entry = self.shown[at]
             if entry is not None and pattern.search(entry.text):
-                self.hit, self.follow = entry, False
+                self.hit = entry
+                self.follow = False
                 self._stand_on(at)
                 return True
         return False

@@ -43,7 +43,8 @@ class Changes(ChopsUpdate):
         sent: list[str] = []
         for y, first, last in self.spans:
             for end, (x, strip) in zip(self.chop_ends[y], self.chops[y].items(), strict=False):
-                start, stop = max(x, first), min(end, last)
+                start = max(x, first)
+                stop = min(end, last)
                 if strip is None or start >= stop:
                     continue
                 part = strip if (start, stop) == (x, end) else strip.crop(start - x, stop - x)

@@ -53,7 +53,8 @@ class ColorTheme:
 
     def style(self, tone: Tone, under: str = "", over: str = "") -> Style:
         """Return the style of a tone on a background, with an overlay."""
-        own, ground = self.styles[tone], self.over[under or "ground"]
+        own = self.styles[tone]
+        ground = self.over[under or "ground"]
         if not over:
             return _reverse(ground, own) if ground.reverse else ground + own
         laid = self.over[over]

@@ -255,7 +255,8 @@ def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, in
         if len(data) <= end:
             raise _Partial if size <= SMALL else _NotDecodable
         parts.append(data[at + _FRAME.size : end])
-        at, left = end + 1, left - length
+        at = end + 1
+        left = left - length
     if len(data) < at:
         raise _Partial
     return (parts[0] if len(parts) == 1 else b"".join(parts)), at
@@ -318,7 +319,8 @@ class _Begun:
     __slots__ = ("left", "method", "parts", "properties", "words")
 
     def __init__(self, method: int, words: bytes) -> None:
-        self.method, self.words = method, words
+        self.method = method
+        self.words = words
         self.left = 0
         self.properties: dict[str, Any] = {}
         self.parts: list[bytes] = []

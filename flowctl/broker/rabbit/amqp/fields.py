@@ -147,7 +147,8 @@ def _read_decimal(data: bytes, at: int) -> tuple[Decimal, int]:
 
 def _number(form: str) -> _Read:
     packed = struct.Struct(form)
-    unpack, size = packed.unpack_from, packed.size
+    unpack = packed.unpack_from
+    size = packed.size
 
     def read(data: bytes, at: int) -> tuple[Any, int]:
         return unpack(data, at)[0], at + size

@@ -191,7 +191,8 @@ class IOLoop:
         now = self._clock.monotonic()
         while self._next_timer() <= now:
             timer = heappop(self._timers)[2]
-            callback, timer.callback = timer.callback, None
+            callback = timer.callback
+            timer.callback = None
             if callback is None:
                 self._cancelled -= 1
             else:

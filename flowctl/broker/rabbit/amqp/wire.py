@@ -94,7 +94,9 @@ class Stream(AbstractStreamProtocol):
         self.transport: Any = None
         self.socket: socket.socket | None = None
         """The socket if it is not encrypted: then `read` and `write` use it directly."""
-        self._readers, self._confirmed, self._count_received = readers, confirmed, on_received
+        self._readers = readers
+        self._confirmed = confirmed
+        self._count_received = on_received
         self._contents = Contents()
         self._came = b""
         """Received but unprocessed data: the start of a frame or of a short delivery."""
@@ -176,7 +178,8 @@ class Stream(AbstractStreamProtocol):
             while at < len(data) and (found := self._next(data, at)):
                 content, end = found
                 if content is not False:
-                    start, done = done, end
+                    start = done
+                    done = end
                     if start < at:
                         self.pika.data_received(data[start:at])
                     if isinstance(content, Confirm):
@@ -185,7 +188,8 @@ class Stream(AbstractStreamProtocol):
                     elif content is not True and (reader := self._readers.get(content.channel)):
                         reader(content)
                 at = end
-            start, done = done, at
+            start = done
+            done = at
             if start < at:
                 self.pika.data_received(data[start:at])
         finally:

@@ -45,7 +45,8 @@ class RabbitAccounts:
 
         Both may contain a user and a password; those of the AMQP URL are the default.
         """
-        amqp, http = urlsplit(nodes_of(broker)[0]), urlsplit(address)
+        amqp = urlsplit(nodes_of(broker)[0])
+        http = urlsplit(address)
         self._base, *self._others = map(_default_address, nodes_of(broker))
         if address:
             self._others = []
@@ -139,7 +140,8 @@ class RabbitAccounts:
             exchange = network_exchange(network)
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
         for queue in queues_of(account):  # one that is missing is bound when it is declared
-            exchange, key = socket_exchange(queue), {"routing_key": queue}
+            exchange = socket_exchange(queue)
+            key = {"routing_key": queue}
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
             self._request("POST", "bindings", self._vhost, "e", exchange, "q", queue, json=key)
         granted = permissions_of(account)
@@ -195,7 +197,8 @@ class RabbitAccounts:
                 self._request("GET", kind, self._vhost, columns=columns, disable_stats="true") or []
             )
 
-        queues, exchanges = list_objects("queues", "name"), list_objects("exchanges", "name")
+        queues = list_objects("queues", "name")
+        exchanges = list_objects("exchanges", "name")
         # flowctl binds each of its queues to its exchanges; this also finds those of deleted networks.
         bindings = list_objects("bindings", "source,destination")
         own = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}

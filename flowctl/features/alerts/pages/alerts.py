@@ -15,7 +15,8 @@ def _alerts(control: Control, which: Selection) -> Table:
 
 
 def _alert(control: Control, name: str) -> Sheet:
-    found, now = alerts.find(control, name), control.clock.now()
+    found = alerts.find(control, name)
+    now = control.clock.now()
     return flow_views.row_sheet("alert", name, alert_views.ALERTS, found, now)
 
 

@@ -30,7 +30,9 @@ class Reminders:
         now: datetime,
     ) -> tuple[list[Alert], list[Alert]]:
         """Return the active alerts with the values to store, and those of them that need a reminder."""
-        present, due, times = [], [], {}
+        present = []
+        due = []
+        times = {}
         for alert in active:
             key = alert.network, alert.name, alert.at
             letters = _dead_letters(rules[alert.rule], alert, readings)

@@ -88,7 +88,8 @@ class MailChannel(Channel):
         if url.scheme not in _MAIL_SCHEMES or not url.hostname or url.path.strip("/"):
             raise Misconfigured(f"expected {' or '.join(_MAIL_SCHEMES)}://HOST?to=ADDRESS")
         tls, port = _MAIL_SCHEMES[url.scheme]
-        user, password = unquote(url.username or ""), unquote(url.password or "")
+        user = unquote(url.username or "")
+        password = unquote(url.password or "")
         self._server = mail.MailServer(url.hostname, url.port or port, user, password, tls)
         given = _read_pairs(url.query, ("to", "from"))
         if "to" not in given:
@@ -196,7 +197,8 @@ class SocketChannel(Channel):
 
     def confirm(self, message: AlertMessage, key: str) -> str:
         """Queue a call, and wait for its outcome if that is recorded."""
-        control, state = self._control, ""
+        control = self._control
+        state = ""
         target = sockets.find(control, self._address)
         ids = self._call(target, message, key)
         if not calls.is_recorded(control, target):

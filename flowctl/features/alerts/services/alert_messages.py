@@ -66,7 +66,8 @@ def chat_text(message: AlertMessage) -> str:
 
     Mattermost has other markup than Slack and cannot turn it off; both leave a block of code as it is.
     """
-    lines, size = [], 0
+    lines = []
+    size = 0
     for alert in message.alerts:
         line = _line(alert).translate(_CHAT_ESCAPES)
         if (size := size + len(line) + 1) > CHAT_LIMIT:

@@ -98,7 +98,8 @@ def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ..
 
 
 def _request_test(control: Control, query: ChannelQuery, leader: str) -> ChannelReport:
-    store, remaining = control.store, TEST_TIMEOUT + _ACCEPT_TIMEOUT
+    store = control.store
+    remaining = TEST_TIMEOUT + _ACCEPT_TIMEOUT
     with OpenRequest(
         store, control.clock, RequestKind.CHANNEL_TEST, query, ChannelReport,
         lifetime=_ACCEPT_TIMEOUT + remaining, requester=control.who,

@@ -177,7 +177,8 @@ def _input(file: str) -> Iterator[BinaryIO]:
 def _progress(session: Session) -> Iterator[backups.Progress]:
     """Show the present step on one line of a terminal; it is cleared at the end."""
     is_shown = sys.stderr.isatty() and not session.flags.quiet
-    clock, shown = SystemClock(), 0.0
+    clock = SystemClock()
+    shown = 0.0
 
     def report(sentence: str) -> None:
         nonlocal shown

@@ -125,7 +125,8 @@ def describe_left_files(control: Control) -> str:
 @contextmanager
 def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
     """Keep the messages that are sent meanwhile; the yielded function checks that none is missing."""
-    sent, ended = control.store.sent_messages, threading.Event()
+    sent = control.store.sent_messages
+    ended = threading.Event()
     holder = f"{current_user()}, process {os.getpid()}"
     lost: list[str] = []
 
@@ -318,7 +319,8 @@ def contents(stream: BinaryIO, name: str) -> Contents:
     messages: Counter[str] = Counter()
     with closing(lines(stream, name)) as read:
         reader = DumpReader(read, name)
-        header, line = reader.header(), reader.next()
+        header = reader.header()
+        line = reader.next()
         while not line.startswith('{"rows"'):
             part = reader.read(line, TableHeader)
             shown = {

@@ -36,7 +36,8 @@ class WorkerSurvey:
     """Asks all workers for their messages, as often as needed."""
 
     def __init__(self, control: Control, report: Callable[[str], object]) -> None:
-        self._control, self._report = control, report
+        self._control = control
+        self._report = report
         self._queues: dict[str, tuple[str, ...]] = {}
         """The queues of each process that answered the last request."""
         self._request = self._new_request()
@@ -107,7 +108,8 @@ class WorkerSurvey:
 
     def _new_request(self) -> OpenRequest[ReceivedReport]:
         """Return a request that is renewed with the lease of the backup."""
-        store, clock = self._control.store, self._control.clock
+        store = self._control.store
+        clock = self._control.clock
         return OpenRequest(
             store, clock, RequestKind.RECEIVED_MESSAGES, {}, ReceivedReport, lifetime=LEASE
         )

@@ -46,7 +46,8 @@ def processor(
 
     Messages, recorded calls and the values of secrets are not copied.
     """
-    session, limit = session_of(ctx), seconds(timeout)
+    session = session_of(ctx)
+    limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         made = copies.copy_processor(control, name, target)
         _show(session, made, f"processor {name} copied to {address_of(made.network, made.name)}")
@@ -75,7 +76,8 @@ def network(
 
     Messages, recorded calls and the values of secrets are not copied.
     """
-    session, limit = session_of(ctx), seconds(timeout)
+    session = session_of(ctx)
+    limit = seconds(timeout)
     with session.control(timeout=limit) as control:
         made = copies.copy_network(control, name, target)
         _show(session, made, f"network {name} copied to {target}")

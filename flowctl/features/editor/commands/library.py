@@ -47,7 +47,8 @@ def search(
 
 def _list(session: Session, text: str) -> None:
     with session.control() as control:
-        found, older = library.list_entries(control, text), library.find_outdated(control)
+        found = library.list_entries(control, text)
+        older = library.find_outdated(control)
         show_table(view.entries(found, older, control.clock.now()), session.flags)
 
 

@@ -111,7 +111,8 @@ def _upstream(socket: str, plugs: Sequence[PlugSpec]) -> set[str]:
     for plug in plugs:
         if not plug.allow_cycle:
             feeding.setdefault(plug.target, []).append(plug.source)
-    found, waiting = set[str](), [socket]
+    found = set[str]()
+    waiting = [socket]
     while waiting:
         fresh = set(feeding.get(waiting.pop(), ())) - found
         found |= fresh

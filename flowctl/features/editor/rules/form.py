@@ -148,7 +148,8 @@ def with_settings(
     Raises:
         RecipeError: the network is invalid.
     """
-    values, source = from_form_document(_document(spec, settings)), f"network {spec.name}"
+    values = from_form_document(_document(spec, settings))
+    source = f"network {spec.name}"
     found = from_values(values, source=source, folder=folder, auto_concurrency=auto_concurrency)
     paths = {setting.path for setting in settings}
     present = {

@@ -59,8 +59,10 @@ class AddMenu:
         self, screen: PartScreen, network_editor: NetworkEditor,
         processor_editor: ProcessorEditor, settings_editor: SettingsEditor,
     ) -> None:  # fmt: skip
-        self._screen, self._network_editor = screen, network_editor
-        self._processor_editor, self._settings_editor = processor_editor, settings_editor
+        self._screen = screen
+        self._network_editor = network_editor
+        self._processor_editor = processor_editor
+        self._settings_editor = settings_editor
         self._entries: list[LibraryEntry] = []
         self._networks: list[str] = []
         """The other networks."""
@@ -76,7 +78,8 @@ class AddMenu:
         self._screen.open_panel(panel)
 
         def show(entries: list[LibraryEntry], others: list[str]) -> None:
-            self._entries, self._networks = entries, others
+            self._entries = entries
+            self._networks = others
             if panel.open:
                 panel.draw()
 
@@ -181,7 +184,9 @@ class AddMenu:
 
     def do_insert(self) -> None:
         """Add the selected entry of the library's view to a draft, and show that in the graph."""
-        screen, editor, view = self._screen, self._network_editor, self._screen.view
+        screen = self._screen
+        editor = self._network_editor
+        view = self._screen.view
         assert isinstance(view, LibraryView)
         if (entry := view.entry) is None:
             screen.show_message("nothing is selected", Tone.WARN)

@@ -57,16 +57,20 @@ class CodeEditor:
         self, screen: PartScreen, network_editor: NetworkEditor, processor_editor: ProcessorEditor,
         action_runner: ActionRunner,
     ) -> None:  # fmt: skip
-        self._screen, self._network_editor = screen, network_editor
-        self._processor_editor, self._action_runner = processor_editor, action_runner
+        self._screen = screen
+        self._network_editor = network_editor
+        self._processor_editor = processor_editor
+        self._action_runner = action_runner
         self._recipes = ObjectEditor(screen, action_runner)
         self._unsaved: FileChange | None = None
         """The last edit of a file, to continue with if it was not saved."""
 
     def do_edit(self) -> None:
         """Edit the object under the cursor."""
-        screen, editor = self._screen, self._network_editor
-        action, targets = screen.cockpit.registry["look.edit"], screen.view.targets()[:1]
+        screen = self._screen
+        editor = self._network_editor
+        action = screen.cockpit.registry["look.edit"]
+        targets = screen.view.targets()[:1]
         if why := confirmation.refusal(action, screen.action_state(targets, ())):
             screen.show_message(why, Tone.WARN)
             return
@@ -81,7 +85,8 @@ class CodeEditor:
 
     def do_edit_drafted(self) -> None:
         """Edit the code of the selected processor in the draft."""
-        editor, target = self._network_editor, self._screen.view.target()
+        editor = self._network_editor
+        target = self._screen.view.target()
         assert target is not None, "the action needs one"
         name = processor_of(SocketName(target.name))
         editor.attempt(partial(self._open, target, editor.network, name, in_draft=True))
@@ -107,7 +112,8 @@ class CodeEditor:
         self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
     ) -> None:  # fmt: skip
         """Open the file of the project at the line that failed, or else at the selected task."""
-        screen, tried = self._screen, self._tried_failure(processor)
+        screen = self._screen
+        tried = self._tried_failure(processor)
 
         def show(found: ProjectLine, remark: Remark) -> None:
             panel = self._open_file(processor, found.file, _syntax_problem)
@@ -131,8 +137,11 @@ class CodeEditor:
         self, target: Target, processor: Target, spec: ProcessorSpec, recipe: Callable[[], None] | None
     ) -> None:  # fmt: skip
         """List what can be changed of code that is in a repository or a folder."""
-        screen, source, network = self._screen, spec.source, processor.network
-        is_git, is_local = source.kind is SourceKind.GIT, not screen.cockpit.is_remote
+        screen = self._screen
+        source = spec.source
+        network = processor.network
+        is_git = source.kind is SourceKind.GIT
+        is_local = not screen.cockpit.is_remote
         file = code_files.read(source) if is_local and not is_git else None
         choices: list[tuple[str, Callable[[], None]]] = []
         if is_git:
@@ -168,7 +177,8 @@ class CodeEditor:
     def _open_file(
         self, processor: Target, file: FileChange, check: Callable[[str], Remark | None]
     ) -> CodePanel:
-        screen, last = self._screen, self._unsaved
+        screen = self._screen
+        last = self._unsaved
         write = code_files.write if screen.cockpit.is_developing else code_files.save
 
         def save(change: FileChange) -> None:
@@ -228,7 +238,8 @@ class CodeEditor:
 
     def do_run_commit(self) -> None:
         """Let the processor run the commit that is selected in the view of its source."""
-        view, editor = self._screen.view, self._network_editor
+        view = self._screen.view
+        editor = self._network_editor
         assert isinstance(view, SourceView)
 
         def choose() -> None:
@@ -260,7 +271,8 @@ class _Choices(Chooser):
 
     def __init__(self, name: str, place: str, options: list[Option]) -> None:
         super().__init__(f"Edit {name}", partial(filter_options, options))
-        self._note, self._height = line(printable(f"The code of {name} is {place}")), 0
+        self._note = line(printable(f"The code of {name} is {place}"))
+        self._height = 0
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the place of the code above the list."""

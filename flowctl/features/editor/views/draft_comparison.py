@@ -22,7 +22,8 @@ from flowctl.tui.widgets.panels import TextSheet
 
 def show(screen: PartScreen, draft: Draft) -> None:
     """Open a sheet with the progress and then the report; closing it ends the comparison."""
-    rows, cancelled = [line(("choosing recorded calls", Tone.DIM))], Event()
+    rows = [line(("choosing recorded calls", Tone.DIM))]
+    cancelled = Event()
     sheet = TextSheet(f"Draft of {draft.network} against recorded calls", rows)
     screen.open_panel(sheet)
 

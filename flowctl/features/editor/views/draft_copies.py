@@ -28,7 +28,8 @@ def selection(editor: NetworkEditor) -> tuple[NetworkSpec, list[str]]:
     Raises:
         Refused: there is none, or the draft deletes it.
     """
-    source, chosen = editor.draft_of(editor.network).spec, editor.view.selected_processors()
+    source = editor.draft_of(editor.network).spec
+    chosen = editor.view.selected_processors()
     if not chosen:
         raise Refused("no processor is selected")
     present = {processor.name for processor in source.processors}
@@ -41,7 +42,8 @@ class DraftCopies:
     """Copies processors, with the plugs between them."""
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
 
     def do_copy_drafted(self) -> None:
         """Ask for the name of the copy, or for several processors for the network."""
@@ -52,10 +54,12 @@ class DraftCopies:
         source, chosen = selection(editor)
         present = [processor.name for processor in source.processors]
         if len(chosen) == 1:
-            sign, start = f"copy {chosen[0]} to: ", free_names(chosen, present)[chosen[0]]
+            sign = f"copy {chosen[0]} to: "
+            start = free_names(chosen, present)[chosen[0]]
             hint = "NAME, or NETWORK/NAME for another network"
         else:
-            sign, start = f"copy {plural(len(chosen), 'processor')} to network: ", source.name
+            sign = f"copy {plural(len(chosen), 'processor')} to network: "
+            start = source.name
             hint = "the name of a network"
 
         def on_answer(text: str) -> None:
@@ -81,7 +85,8 @@ class DraftCopies:
 
     def _begin(self, network: str, copy: partial[None]) -> None:
         """Begin a draft of another network, which may be a new one, and copy into it."""
-        screen, view = self._screen, self._screen.view
+        screen = self._screen
+        view = self._screen.view
 
         def use(draft: Draft) -> None:
             if screen.view is view:  # the user has not left the graph

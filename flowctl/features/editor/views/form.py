@@ -54,8 +54,12 @@ class Form(Panel):
 
     def __init__(self, settings: Settings, path: Path = ()) -> None:
         super().__init__()
-        self._settings, self._path, self._start = settings, path, path
-        self._at, self._first, self._error = 0, 0, ""
+        self._settings = settings
+        self._path = path
+        self._start = path
+        self._at = 0
+        self._first = 0
+        self._error = ""
         self._typed: InputText | None = None
         """The text of the selected field while it is edited."""
         self._was_warned = False
@@ -105,7 +109,8 @@ class Form(Panel):
         if is_selected and self._typed is not None:
             # A long text is scrolled, so that the cursor stays visible.
             left = max(0, self._typed.at - (width - name_width - 1))
-            text, at = self._typed.text[left:], self._typed.at - left
+            text = self._typed.text[left:]
+            at = self._typed.at - left
             shown = line(name, text[:at], (text[at : at + 1] or " ", Tone.MATCH), text[at + 1 :])
             return cut_off(shown, width)
         value = (field.text, Tone.STRONG) if field.text else (field.default or "-", Tone.DIM)
@@ -141,7 +146,8 @@ class Form(Panel):
         elif key in ("escape", "q"):
             self._back()
         elif field := self._selected_field():
-            self._error, self._was_warned = "", False
+            self._error = ""
+            self._was_warned = False
             self._act(key, field)
             self._at += _STEPS.get(key, 0)
         if self.open:
@@ -152,11 +158,14 @@ class Form(Panel):
         if key == "enter" and field.is_typed:
             self._begin(field)
         elif key in ("enter", "right") and field.has_form and not field.is_new:
-            self._path, self._at = (*self._path, field.name), 0
+            self._path = (*self._path, field.name)
+            self._at = 0
         elif key == "left" and self._path:
             self._open_outer()
         elif key == "S":
-            self._path, self._start, self._at = (), (), 0
+            self._path = ()
+            self._start = ()
+            self._at = 0
         elif key == "D" and (field.text or field.is_entry):
             self._change(field, "")
         elif key == "e" and field.is_typed and not field.is_new:
@@ -174,7 +183,8 @@ class Form(Panel):
 
     def _open_outer(self) -> None:
         """Open the form that contains this one, at its field."""
-        outer, name = self._path[:-1], self._path[-1]
+        outer = self._path[:-1]
+        name = self._path[-1]
         names = [field.name for field in self._settings.fields(outer)]
         self._path, self._at = outer, names.index(name) if name in names else 0
 
@@ -196,7 +206,9 @@ class Form(Panel):
                 text = text.removesuffix("\n")
             self._accept(field, quote(text) if field.is_text else " ".join(text.split("\n")))
             again = Form(self._settings, self._path)
-            again._start, again._at, again._error = self._start, self._at, self._error
+            again._start = self._start
+            again._at = self._at
+            again._error = self._error
             self._settings.show(again)
 
         self._settings.write(f"{self.title}: {field.name}", before, on_edited)
@@ -205,7 +217,8 @@ class Form(Panel):
         field = self._selected_field()
         assert self._typed is not None
         if key == "escape" or field is None:
-            self._typed, self._error = None, ""
+            self._typed = None
+            self._error = ""
         elif key == "enter":
             if self._accept(field, self._typed.text):
                 self._typed = None
@@ -232,7 +245,8 @@ class Form(Panel):
             self._error = self._settings.reason(error)
             return False
         self._at = self._at if len(path) == len(self._path) else 0
-        self._path, self._error = path, ""
+        self._path = path
+        self._error = ""
         return True
 
     def paste(self, text: str) -> None:

@@ -72,7 +72,8 @@ class LibraryView(Browser):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the entries."""
         entries, names = value
-        about, screen = self.place.about, self.main_screen
+        about = self.place.about
+        screen = self.main_screen
         chosen = (about.network or about.name) if about else screen.network
         self.networks = [chosen] if chosen else sorted({*names, *screen.drafts.all()})
         self._entries = {entry.name: entry for entry in entries}

@@ -23,7 +23,8 @@ class LibrarySaving:
     def __init__(
         self, screen: PartScreen, network_editor: NetworkEditor, action_runner: ActionRunner
     ) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
         self._action_runner = action_runner
 
     def do_save_to_library(self) -> None:

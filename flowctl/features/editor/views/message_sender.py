@@ -34,7 +34,8 @@ class MessageSender:
     def __init__(
         self, screen: PartScreen, network_editor: NetworkEditor, action_runner: ActionRunner
     ) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
         self._action_runner = action_runner
 
     def do_send(self) -> None:

@@ -45,7 +45,8 @@ class NetworkEditor:
     """Edits the draft of the network in the graph."""
 
     def __init__(self, screen: PartScreen, action_runner: ActionRunner) -> None:
-        self._screen, self._action_runner = screen, action_runner
+        self._screen = screen
+        self._action_runner = action_runner
         self._read: Draft | None = None
         """An empty draft of the network that was read last for an edit outside of its graph."""
         self._read_manager = ""
@@ -84,11 +85,13 @@ class NetworkEditor:
         self, find: Callable[[Control], tuple[str, str]], then: Callable[[str, str], None]
     ) -> None:
         """Read a network for an edit outside of its graph; `find` returns its name and a name for `then`."""
-        screen, view = self._screen, self._screen.view
+        screen = self._screen
+        view = self._screen.view
 
         def go_on(spec: NetworkSpec, revision: int, manager: str, name: str) -> None:
             if screen.view is view:
-                self._read, self._read_manager = drafted.begin(spec, revision), manager
+                self._read = drafted.begin(spec, revision)
+                self._read_manager = manager
                 drafts.follow(screen.drafts, spec, revision)
                 self.attempt(lambda: then(spec.name, name))
 
@@ -98,7 +101,9 @@ class NetworkEditor:
                 spec, revision = recipes.present(control, network)
                 manager = recipe_files.source_file(networks.topology(control, network).network)
             except NotFound:
-                spec, revision, manager = NetworkSpec(name=network), 0, ""
+                spec = NetworkSpec(name=network)
+                revision = 0
+                manager = ""
             screen.call_later(go_on, spec, revision, manager, name)
 
         screen.threads.submit(read, lambda error: screen.report(_reason(error), Tone.WARN))
@@ -166,7 +171,8 @@ class NetworkEditor:
 
     def _list_changes(self, draft: Draft) -> None:
         """Show the changes of a draft at once, and then what they affect in the network."""
-        screen, rows = self._screen, changes_lines(draft.changes)
+        screen = self._screen
+        rows = changes_lines(draft.changes)
         sheet = TextSheet(f"Draft of {draft.network}", rows)
         screen.open_panel(sheet)
 
@@ -201,7 +207,8 @@ class NetworkEditor:
         self.attempt(self._prompt_new_name)
 
     def _prompt_new_name(self) -> None:
-        target, draft = self.view.target(), self.draft_of(self.network)
+        target = self.view.target()
+        draft = self.draft_of(self.network)
         assert target is not None, "the action needs one"
         added = {change.name for change in draft.changes.changes if change.action == "add"}
         if target.kind == "socket" and target.name not in added:
@@ -222,7 +229,8 @@ class NetworkEditor:
         check_name(new)
         if any(f"{before}{new}" == name for name in names_of(self.draft_of(self.network).spec)):
             raise InvalidInput(f"{before}{new} exists", remedy="choose another name")
-        words, item = f"rename {old} to {before}{new}", Item(f"{before}{new}")
+        words = f"rename {old} to {before}{new}"
+        item = Item(f"{before}{new}")
         draft = self.draft_of(self.network)
         if any(spec.name == old for spec in draft.start.processors):
             self._keep(drafted.rename_processor(draft, old, new, words), item)
@@ -280,7 +288,9 @@ class NetworkEditor:
 
     def offer(self, network: str, more: Sequence[Line] = ()) -> None:
         """Plan the draft of a network, and ask whether to apply it; `more` is shown below the plan."""
-        screen, draft, store = self._screen, self.draft_of(network), self._screen.drafts
+        screen = self._screen
+        draft = self.draft_of(network)
+        store = self._screen.drafts
         if draft.is_empty:
             raise Refused("the draft has no changes")
         if screen.view.link() is Link.LOST:
@@ -315,7 +325,8 @@ class NetworkEditor:
         )
 
     def _decide(self, draft: Draft, planned: Plan, more: Sequence[Line]) -> None:
-        screen, guard = self._screen, self._screen.cockpit.guard
+        screen = self._screen
+        guard = self._screen.cockpit.guard
 
         def act(control: Control) -> str:
             done = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
@@ -325,7 +336,8 @@ class NetworkEditor:
         def apply() -> None:
             self._action_runner.carry_out(act, _COMMAND)
 
-        notes, trial = [], screen.trials.get(draft.network)
+        notes = []
+        trial = screen.trials.get(draft.network)
         if trial and failures(trial.calls):
             notes.append(line(("the last trial of this draft failed", Tone.BAD)))
         if self.is_in_graph and self._manager():

@@ -28,7 +28,8 @@ class PlugMenu:
     """Adds a plug to the draft in the graph."""
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
 
     def do_connect(self) -> None:
         """Let the user choose a plug from the selected object."""
@@ -36,7 +37,8 @@ class PlugMenu:
 
     def _open(self) -> None:
         editor = self._network_editor
-        target, spec = editor.view.target(), editor.draft_of(editor.network).spec
+        target = editor.view.target()
+        spec = editor.draft_of(editor.network).spec
         assert target is not None, "the action needs one"
         name = target.name
         if not any(processor.network for processor in spec.processors):
@@ -104,7 +106,8 @@ class PlugMenu:
 
     def _connect(self, plug: PlugSpec, ends: PlugEnds) -> None:
         editor = self._network_editor
-        words, item = f"connect {plug.source} to {plug.target}", Item(processor_of(plug.target))
+        words = f"connect {plug.source} to {plug.target}"
+        item = Item(processor_of(plug.target))
 
         def change(spec: NetworkSpec) -> NetworkSpec:
             return add_plug(ends.with_names(spec, plug), plug)

@@ -47,7 +47,8 @@ class ProcessorEditor:
     """Adds processors and edits their code."""
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
         self._rejected: dict[tuple[str, str], str] = {}
         """Code with errors by network and processor, to continue with."""
 
@@ -162,7 +163,8 @@ class ProcessorEditor:
 
     def _read(self, what: str, read: Callable[[], T], use: Callable[[T | None], None]) -> None:
         """Read code in a thread and pass it on; None if that is impossible, which is reported."""
-        screen, view = self._screen, self._screen.view
+        screen = self._screen
+        view = self._screen.view
 
         def go_on(found: T | None) -> None:
             if screen.view is view:  # the user has not left the graph
@@ -202,7 +204,8 @@ class ProcessorEditor:
         self, network: str, spec: ProcessorSpec, keys: Keys = (), *, applies: bool = False
     ) -> CodePanel:  # fmt: skip
         """Let the user type the code of a processor; with `applies`, the draft is offered at once."""
-        key, before = (network, spec.name), self.present(network, spec.name)
+        key = (network, spec.name)
+        before = self.present(network, spec.name)
         template = "" if before else _template(spec)
         code = self._rejected.get(key, spec.source.code or template)
 

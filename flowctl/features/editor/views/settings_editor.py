@@ -37,14 +37,16 @@ class SettingsEditor:
     """Opens forms with the settings of the draft in the graph."""
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
 
     def do_settings(self) -> None:
         """Open the form of the selected object, or of the network if nothing is selected."""
         self._network_editor.attempt(self._open)
 
     def _open(self) -> None:
-        target, network = self._network_editor.view.target(), self._network_editor.network
+        target = self._network_editor.view.target()
+        network = self._network_editor.network
         if not network:
             raise Refused("there is no network yet", remedy="A adds a first processor")
         self.show(network, form.path_of(target.kind, target.name) if target else ())
@@ -70,8 +72,11 @@ class DraftSettings:
     """
 
     def __init__(self, screen: PartScreen, editor: NetworkEditor, network: str) -> None:
-        self._cockpit, self._editor, self._network = screen.cockpit, editor, network
-        self._screen, self.show = screen, screen.open_panel
+        self._cockpit = screen.cockpit
+        self._editor = editor
+        self._network = network
+        self._screen = screen
+        self.show = screen.open_panel
         self._waiting: tuple[Setting, ...] = ()
         self.problem = ""
         self._read: tuple[NetworkSpec, object, Sequence[Field]] | None = None
@@ -88,7 +93,8 @@ class DraftSettings:
 
     def fields(self, path: Path) -> Sequence[Field]:
         """Return the fields of a form, with the settings that wait; each painting needs them several times."""
-        spec, pending = self._spec, (path, self._waiting)
+        spec = self._spec
+        pending = (path, self._waiting)
         if self._read is None or self._read[0] is not spec or self._read[1] != pending:
             self._read = spec, pending, form.fields(spec, path, self._waiting)
         return self._read[2]

@@ -57,7 +57,8 @@ class TrialRunner:
     """Runs sockets on this machine, one at a time."""
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
-        self._screen, self._network_editor = screen, network_editor
+        self._screen = screen
+        self._network_editor = network_editor
         self._last: dict[str, Payload] = {}
         """The last input of each socket, by address."""
         self._began: dict[str, str] = {}
@@ -110,7 +111,8 @@ class TrialRunner:
 
     def _prompt_input(self, start: Start, typed: str = "") -> None:
         """Let the user type JSON, or choose the last input or a recorded one."""
-        last, trial = self._last.get(start.address), self._screen.trials.get(start.spec.name)
+        last = self._last.get(start.address)
+        trial = self._screen.trials.get(start.spec.name)
         options = [self._option(start, item) for item in (*_scheduled_inputs(start), _NONE)]
         options += self._against(start.spec)
         if trial:
@@ -170,7 +172,8 @@ class TrialRunner:
 
     def _run(self, start: Start, payload: Payload) -> None:
         self.cancel()  # one of a draft that was edited in the meantime
-        screen, cancelled = self._screen, Event()
+        screen = self._screen
+        cancelled = Event()
         self._last[start.address], self._cancelled = payload, cancelled
         self._began[start.spec.name] = start.socket
         environ = screen.cockpit.environ
@@ -271,7 +274,8 @@ def _scheduled_inputs(start: Start) -> Iterator[KnownInput]:
     """Yield the input of the scheduled calls of a socket, if it has one."""
     for processor in start.spec.processors:
         for socket in processor.sockets:
-            name, schedule = socket_name(processor.name, socket.name), socket.schedule
+            name = socket_name(processor.name, socket.name)
+            schedule = socket.schedule
             if name == start.socket and schedule and schedule.payload != "null":
                 payload = calls.json_payload(schedule.payload)
                 yield KnownInput(id="", status="the input of its schedule", payload=payload)

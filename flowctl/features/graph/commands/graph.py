@@ -154,7 +154,10 @@ class View:
     def __init__(
         self, control: Control, name: str, selection: GraphSelection, options: PictureOptions
     ) -> None:
-        self.control, self.name, self.selection, self.options = control, name, selection, options
+        self.control = control
+        self.name = name
+        self.selection = selection
+        self.options = options
         self._shown: tuple[Graph, PictureOptions] | None = None
         self._sheets: tuple[GraphSheet, ...] = ()
         self._meter = CardMeter()
@@ -176,7 +179,8 @@ class View:
                 for sheet in self._sheets
                 for name, at in sheet.drawing.layout.order.items()
             }
-            self._sheets, self._shown = sheets(shape, options, seed), (shape, options)
+            self._sheets = sheets(shape, options, seed)
+            self._shown = (shape, options)
         return self._sheets
 
 
@@ -191,7 +195,8 @@ def _once(view: View, form: Form, flags: Flags) -> None:
 
 def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
     """Draw a network as it was, and report what is not recorded."""
-    now, found = view.control.clock.now(), past_graphs.measure(view.control, view.name, moment)
+    now = view.control.clock.now()
+    found = past_graphs.measure(view.control, view.name, moment)
     more = {"at": found.moment, "number": found.version, "unknown": found.unknown}
     _draw(view, form, flags, found.topology, found.reading.overlay, more)
     version = f", version {found.version}" if found.version else ""

@@ -93,7 +93,8 @@ def _can_run(numbers: ProcessorLive) -> bool:
 
 
 def _processor_state(numbers: ProcessorLive) -> Fact:
-    running, desired = numbers.running, numbers.desired
+    running = numbers.running
+    desired = numbers.desired
     if numbers.hold_labels and numbers.status != "error":
         return Fact("‖", numbers.hold_labels, Role.WARN)
     if numbers.status in _STATES:
@@ -226,7 +227,8 @@ def headline(numbers: ProcessorLive, trigger: str = "") -> Fact:
 
     The state of a task is its rate, or while it is idle, the `trigger` that calls it.
     """
-    own, worst = state(numbers), next(troubles(numbers), None)
+    own = state(numbers)
+    worst = next(troubles(numbers), None)
     if not _can_run(numbers):
         return own
     if worst and worst.role is not Role.PLAIN:

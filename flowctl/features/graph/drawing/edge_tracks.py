@@ -87,7 +87,8 @@ def _in_ring(first: _Bend, beginning: dict[int, _Bend], seen: set[int]) -> bool:
 
 def _free_place(bend: _Bend, taken: set[int]) -> int:
     """Return the free position nearest to the middle of a bend."""
-    middle, away = (bend.begin + bend.end) // 2, 0
+    middle = (bend.begin + bend.end) // 2
+    away = 0
     while True:
         for place in (middle + away, middle - away):
             if place >= 0 and place not in taken:
@@ -123,7 +124,9 @@ def _urgency(bend: _Bend) -> tuple[int, int]:
 
 def _track(tracks: list[list[_Bend]], bend: _Bend, least: int) -> int:
     """Return the first track after all bends that overlap in the same direction."""
-    low, high, right = bend.low, bend.high, bend.end > bend.begin
+    low = bend.low
+    high = bend.high
+    right = bend.end > bend.begin
     first = least
     for number in range(len(tracks) - 1, least - 1, -1):
         if any(

@@ -120,11 +120,13 @@ def _enlarge(
     for rows in range(most, 1, -1) if options.live and not choice.line else ():
         taller = choice._replace(rows=rows)
         if found := _fitted(parts, _metrics(graph, options, taller), options):
-            choice, layout = taller, found
+            choice = taller
+            layout = found
             break
     if not options.spread:
         return choice, layout
-    metrics, is_flat = _metrics(graph, options, choice), choice.orient is _LR
+    metrics = _metrics(graph, options, choice)
+    is_flat = choice.orient is _LR
     layers = max((len(part.mesh.layers) for part in parts), default=1)
     free = options.width - layout.width if is_flat else options.height - layout.height
     share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
@@ -196,7 +198,8 @@ def _fitted(
 
 
 def _least_size(part: OrderedPart, metrics: LayoutMetrics) -> tuple[int, int]:
-    cards, real = [metrics.cards[name] for name in part.names], part.mesh.real
+    cards = [metrics.cards[name] for name in part.names]
+    real = part.mesh.real
     layers = [[cards[item] if item < real else (1, 1) for item in row] for row in part.mesh.layers]
     widths, heights = ([[size[side] for size in row] for row in layers] for side in (0, 1))
     gaps = len(layers) - 1

@@ -47,7 +47,8 @@ def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) ->
     if not numbers.has_backlog:
         texts = _delay_texts(numbers, leaving, widths) if numbers.delay else [(leaving,), (), ()]
         return [first_fit(width, *some) for width, some in zip(widths, texts, strict=False)]
-    depth, is_full = amount(numbers.depth), level is Level.FULL
+    depth = amount(numbers.depth)
+    is_full = level is Level.FULL
     waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting"
     forecast = _forecast(numbers) if is_full else ""
     if len(widths) == 1:
@@ -75,7 +76,8 @@ def _delay_texts(numbers: PlugLive, leaving: str, widths: Sequence[int]) -> list
 
 
 def _forecast(numbers: PlugLive) -> str:
-    full, empty = numbers.fills_in, numbers.drains_in
+    full = numbers.fills_in
+    empty = numbers.drains_in
     if full is not None:
         return f"full in {span(full)}"
     return f"empty in {span(empty)}" if empty else ""

@@ -38,7 +38,8 @@ def _back_edges(count: int, pairs: Sequence[Pair], chosen: Sequence[int]) -> set
     for index in chosen:
         leaving[pairs[index][0]].append(index)
         entered[pairs[index][1]] += 1
-    state, found = [0] * count, set[int]()
+    state = [0] * count
+    found = set[int]()
     for root in sorted(range(count), key=lambda vertex: entered[vertex] > 0):
         if not state[root]:
             _search(root, leaving, pairs, state, found)
@@ -65,7 +66,8 @@ def _search(
 
 
 def _reaches(following: list[list[int]], start: int, goal: int) -> bool:
-    seen, waiting = {start}, [start]
+    seen = {start}
+    waiting = [start]
     while waiting:
         vertex = waiting.pop()
         if vertex == goal:
@@ -87,7 +89,8 @@ def layers_of(count: int, pairs: Sequence[Pair]) -> list[int]:
     for source, target in pairs:
         following[source].append(target)
         entered[target] += 1
-    layer, missing = [0] * count, list(entered)
+    layer = [0] * count
+    missing = list(entered)
     order = [vertex for vertex in range(count) if not missing[vertex]]
     for vertex in order:
         for target in following[vertex]:
@@ -135,7 +138,8 @@ def build_mesh(layer: Sequence[int], pairs: Sequence[Pair]) -> Mesh:
 
 
 def _chain(mesh: Mesh, levels: list[int], index: int, source: int, target: int) -> list[int]:
-    chain, here = [], source
+    chain = []
+    here = source
     for level in range(levels[source] + 1, levels[target] + 1):
         there = target
         if level < levels[target]:

@@ -162,7 +162,8 @@ def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
         boxes.update(part.boxes(x, y))
         wires.update(part.wires(x, y))
         order.update(part.order(y if part.flat else x // 2))
-        width, height = max(width, x + part.width), max(height, y + part.height)
+        width = max(width, x + part.width)
+        height = max(height, y + part.height)
         x += part.width + (1 if is_cell else 3)
     layout = Layout(
         orient=metrics.orient,
@@ -215,7 +216,8 @@ def _area(box: Box) -> Area:
 
 
 def _box_of(area: Area) -> Box:
-    width, height = area.right - area.left + 1, area.bottom - area.top + 1
+    width = area.right - area.left + 1
+    height = area.bottom - area.top + 1
     return Box(x=area.left, y=area.top, width=width, height=height)
 
 
@@ -226,9 +228,11 @@ def _reattach(
     first, last = (target, source) if back else (source, target)
     start, end = (way[-1], way[0]) if back else (way[0], way[-1])
     if orient is Orient.LR:
-        start, end = Point(first.right + 1, start.y), Point(last.left - 1, end.y)
+        start = Point(first.right + 1, start.y)
+        end = Point(last.left - 1, end.y)
     else:
-        start, end = Point(start.x, first.bottom + 1), Point(end.x, last.top - 1)
+        start = Point(start.x, first.bottom + 1)
+        end = Point(end.x, last.top - 1)
     ends = (end, start) if back else (start, end)
     return (ends[0], *way[1:-1], ends[1])
 
@@ -240,7 +244,8 @@ class _Part:
     """
 
     def __init__(self, part: OrderedPart, metrics: LayoutMetrics) -> None:
-        self.part, self.metrics = part, metrics
+        self.part = part
+        self.metrics = metrics
         self.flat = metrics.orient is Orient.LR
         mesh = part.mesh
         self.cards = [metrics.cards[name] for name in part.names]
@@ -256,7 +261,8 @@ class _Part:
         self.width, self.height = (length, breadth) if self.flat else (breadth, length)
 
     def _place(self) -> Places:
-        mesh, label = self.part.mesh, self.metrics.label
+        mesh = self.part.mesh
+        label = self.metrics.label
         extent = [1] * len(mesh.upper)
         if self.flat:
             sizes = [rows for _, rows in self.cards]
@@ -274,7 +280,8 @@ class _Part:
         return max(self.cards[item][side] for item in layer if item < self.part.mesh.real)
 
     def _breadth(self) -> int:
-        places, mesh = self.places, self.part.mesh
+        places = self.places
+        mesh = self.part.mesh
         units = max(a + b for a, b in zip(places.start, places.size, strict=True))
         moved = [place for moves in self.moves for _, place in moves]
         units = max([units, *[place + 1 for place in moved]])
@@ -286,14 +293,17 @@ class _Part:
 
     def _open_gap(self, number: int, segments: list[int]) -> None:
         """Route the lines between a layer and the next, and return the space they need."""
-        mesh, places = self.part.mesh, self.places
+        mesh = self.part.mesh
+        places = self.places
         ends = [(places.above(mesh, s), places.below(mesh, s)) for s in segments]
         moves, tracks = route(ends)
         for segment, found in zip(segments, moves, strict=True):
             self.moves[segment] = found
-        head, tail = self._head(segments), self._tail(segments)
+        head = self._head(segments)
+        tail = self._tail(segments)
         stretch = self.metrics.stretch
-        head, tail = head + stretch // 2, tail + stretch - stretch // 2
+        head = head + stretch // 2
+        tail = tail + stretch - stretch // 2
         self.head.append(head)
         tracks = max(2 * tracks - 1, 0) if self.flat else tracks
         self.start.append(self.start[number] + self.depth[number] + head + tracks + tail)
@@ -302,7 +312,9 @@ class _Part:
         if self.flat or not self.metrics.dense:
             return 1
         # An arrow head alone looks like a plain line; other kinds need a cell that shows their style.
-        mesh, back, edges = self.part.mesh, self.part.back, self.part.edges
+        mesh = self.part.mesh
+        back = self.part.back
+        edges = self.part.edges
         starting = [mesh.edge[s] for s in segments if mesh.upper[s] < mesh.real]
         odd = (
             index in back or edges[index].error or not edges[index].is_plug for index in starting
@@ -312,7 +324,8 @@ class _Part:
     def _tail(self, segments: list[int]) -> int:
         if not self.flat:
             return 1
-        mesh, label = self.part.mesh, self.metrics.label
+        mesh = self.part.mesh
+        label = self.metrics.label
         return label + 3 if label and any(mesh.lower[s] < mesh.real for s in segments) else 2
 
     def order(self, offset: int) -> dict[str, float]:
@@ -330,7 +343,9 @@ class _Part:
         return found
 
     def _box(self, item: int, layer: int, x: int, y: int) -> Box:
-        main, cross, size = self.start[layer], self.places.start[item], self.places.size[item]
+        main = self.start[layer]
+        cross = self.places.start[item]
+        size = self.places.size[item]
         if self.flat:
             return Box(x=x + main, y=y + cross, width=self.depth[layer], height=size)
         return Box(x=x + 2 * cross, y=y + main, width=2 * size - 1, height=self.cards[item][1])
@@ -344,7 +359,8 @@ class _Part:
         }
 
     def _wire(self, index: int, layer_of: dict[int, int], x: int, y: int) -> Wire:
-        mesh, places = self.part.mesh, self.places
+        mesh = self.part.mesh
+        places = self.places
         chain = mesh.chains[index]
         layer = layer_of[mesh.upper[chain[0]]]
         deep = self.depth[layer] if self.flat else self.cards[mesh.upper[chain[0]]][1]
@@ -352,11 +368,13 @@ class _Part:
         way = [(self.start[layer] + deep, cross)]
         for segment in chain:
             way += self._corners(segment, layer, cross)
-            cross, layer = places.below(mesh, segment), layer + 1
+            cross = places.below(mesh, segment)
+            layer = layer + 1
         end = self.start[layer] - 1
         way.append((end, cross))
         points = [Point(x + a, y + b) if self.flat else Point(x + 2 * b, y + a) for a, b in way]
-        last, back = points[-1], index in self.part.back
+        last = points[-1]
+        back = index in self.part.back
         label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)
         return Wire(
             points=tuple(reversed(points) if back else points),

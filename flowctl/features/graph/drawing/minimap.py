@@ -23,7 +23,8 @@ class Minimap(Struct, frozen=True):
 
     def place(self, box: Box) -> Box:
         """Return the characters that show a box of the picture."""
-        left, top = int(box.x / self.across / 2), int(box.y / self.down / 4)
+        left = int(box.x / self.across / 2)
+        top = int(box.y / self.down / 4)
         right = int((box.x + box.width - 1) / self.across / 2)
         bottom = int((box.y + box.height - 1) / self.down / 4)
         return Box(x=left, y=top, width=right - left + 1, height=bottom - top + 1)

@@ -108,7 +108,9 @@ def _sweep(mesh: Mesh) -> None:
     """Reorder the layers repeatedly; small graphs get more rounds than large ones."""
     items = len(mesh.above)
     rounds = 24 if items < 600 else 8 if items < 4000 else 4
-    best, least, idle = [list(layer) for layer in mesh.layers], crossings(mesh), 0
+    best = [list(layer) for layer in mesh.layers]
+    least = crossings(mesh)
+    idle = 0
     for number in range(rounds):
         if not least or idle == 6:
             break
@@ -118,7 +120,9 @@ def _sweep(mesh: Mesh) -> None:
         found = crossings(mesh)
         idle += 1
         if found < least:
-            best, least, idle = [list(layer) for layer in mesh.layers], found, 0
+            best = [list(layer) for layer in mesh.layers]
+            least = found
+            idle = 0
     mesh.layers[:] = best
 
 
@@ -139,7 +143,8 @@ def _pull(mesh: Mesh, *, downwards: bool) -> None:
 
 def crossings(mesh: Mesh) -> int:
     """Return how many pairs of segments cross."""
-    places, total = _places(mesh), 0
+    places = _places(mesh)
+    total = 0
     for layer in mesh.layers:
         seen: list[int] = []
         for item in layer:

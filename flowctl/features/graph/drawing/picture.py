@@ -82,7 +82,8 @@ def texts(
     drawing: Drawing, overlay: Overlay | None, window: Box | None = None
 ) -> Iterator[Written]:
     """Yield the text of every slot of a drawing, or of those in a part of it, with its kind."""
-    picture, shown = drawing.picture, (overlay or Overlay()) if drawing.options.live else None
+    picture = drawing.picture
+    shown = (overlay or Overlay()) if drawing.options.live else None
     found: list[Written] = []
     for edge in drawing.graph.edges:
         if label := picture.labels.get(edge.name):
@@ -116,7 +117,8 @@ def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> Proce
     numbers = overlay.of(vertex.name) if overlay else None
     if overlay is None or numbers is None or not numbers.waiting:
         return numbers
-    waiting, picture = numbers.waiting, drawing.picture
+    waiting = numbers.waiting
+    picture = drawing.picture
     for edge in drawing.graph.edges:
         if (
             edge.target == vertex.name

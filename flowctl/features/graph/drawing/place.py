@@ -81,7 +81,8 @@ def _free_last_labels(mesh: Mesh, extent: Sequence[int]) -> tuple[list[int], lis
 
     Return what the pins take then, and what stands out of each layer at most.
     """
-    found, out = list(extent), []
+    found = list(extent)
+    out = []
     for layer in mesh.layers:
         last = mesh.above[layer[-1]][-1:]
         out.append(sum([found[segment] - 1 for segment in last]))
@@ -113,7 +114,10 @@ class _Solver:
     def __init__(
         self, mesh: Mesh, places: Places, extent: Sequence[int], gap: int, room: list[int]
     ) -> None:
-        self.mesh, self.places, self.extent, self.gap = mesh, places, extent, gap
+        self.mesh = mesh
+        self.places = places
+        self.extent = extent
+        self.gap = gap
         self.room = room
         real = mesh.real
         # Long edges should be straight: their bends get the greatest weight.
@@ -125,7 +129,8 @@ class _Solver:
         self.bases = [self._pack(layer) for layer in mesh.layers]
 
     def _pack(self, layer: list[int]) -> list[int]:
-        bases, here = [], 0
+        bases = []
+        here = 0
         for number, item in enumerate(layer):
             if number and item < self.mesh.real and layer[number - 1] < self.mesh.real:
                 here += self.gap
@@ -152,7 +157,9 @@ class _Solver:
         self._to_the_edge()
 
     def _place_layer(self, number: int, *, above: bool, below: bool) -> None:
-        layer, bases, start = self.mesh.layers[number], self.bases[number], self.places.start
+        layer = self.mesh.layers[number]
+        bases = self.bases[number]
+        start = self.places.start
         preferences = []
         for item, base in zip(layer, bases, strict=True):
             preference = self._preferred_places(item, base, above=above, below=below)
@@ -170,8 +177,12 @@ class _Solver:
                 self._move_pins(item)
 
     def _preferred_places(self, item: int, base: int, *, above: bool, below: bool) -> list[int]:
-        mesh, places, found = self.mesh, self.places, list[int]()
-        start, leave, enter = places.start, places.leave, places.enter
+        mesh = self.mesh
+        places = self.places
+        found = list[int]()
+        start = places.start
+        leave = places.leave
+        enter = places.enter
         if above:
             for s in mesh.above[item]:
                 preferred = start[mesh.upper[s]] + leave[s] - enter[s] - base
@@ -185,9 +196,12 @@ class _Solver:
 
     def _move_pins(self, item: int) -> None:
         """Align the pins of a card with their lines, within its sides."""
-        mesh, places = self.mesh, self.places
-        start, room = places.start[item], places.size[item] - 2
-        below, above = mesh.below[item], mesh.above[item]
+        mesh = self.mesh
+        places = self.places
+        start = places.start[item]
+        room = places.size[item] - 2
+        below = mesh.below[item]
+        above = mesh.above[item]
         if below and room > len(below):
             preferred = [places.below(mesh, s) - start for s in below]
             _slide(places.leave, below, preferred, [1] * len(below), room)
@@ -210,7 +224,8 @@ def _slide(
     if len(segments) == 1:
         pins[segments[0]] = min(max(preferred[0], 1), room + 1 - extent[0])
         return
-    bases, here = [], 1
+    bases = []
+    here = 1
     for width in extent:
         bases.append(here)
         here += width
@@ -230,10 +245,13 @@ def fit(preferences: Sequence[list[int]]) -> list[int]:
         return [_median(preferences[0])]
     blocks: list[tuple[list[int], int, int]] = []
     for preference in preferences:
-        values, count, middle = preference, 1, _median(preference)
+        values = preference
+        count = 1
+        middle = _median(preference)
         while blocks and blocks[-1][2] > middle:
             before, more, _ = blocks.pop()
-            values, count = sorted(before + values), count + more
+            values = sorted(before + values)
+            count = count + more
             middle = _median(values)
         blocks.append((values, count, middle))
     return [middle for _, count, middle in blocks for _ in range(count)]

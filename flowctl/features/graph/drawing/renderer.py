@@ -127,7 +127,9 @@ def _paint_corners(canvas: list[list[str]], way: list[Point], glyphs: Glyphs) ->
 
 
 def _paint_box(canvas: list[list[str]], box: Box, glyphs: Glyphs) -> None:
-    left, right, bottom = box.x, box.x + box.width - 1, box.y + box.height - 1
+    left = box.x
+    right = box.x + box.width - 1
+    bottom = box.y + box.height - 1
     inside = box.width - 2
     if box.height == 1:
         canvas[box.y][left : right + 1] = ["[", *[" "] * inside, "]"]
@@ -178,7 +180,9 @@ def _pin(wire: Wire, orient: Orient) -> Point:
 
 
 def _paint_ends(canvas: list[list[str]], wire: Wire, layout: Layout, glyphs: Glyphs) -> None:
-    side, pin, head = _side(wire, layout.orient), _pin(wire, layout.orient), wire.points[-1]
+    side = _side(wire, layout.orient)
+    pin = _pin(wire, layout.orient)
+    head = wire.points[-1]
     canvas[head.y][head.x] = glyphs.arrows[side]
     if canvas[pin.y][pin.x] in glyphs.box:
         canvas[pin.y][pin.x] = glyphs.pins[side]
@@ -210,7 +214,9 @@ def _caption_slots(
     taken: set[tuple[int, int]] = set()
     for step, most in ((-1, 1), (1, 1), (1, 2)):
         for name, label in labels.items():
-            y, left, right = label.y + step, label.x - 1, label.x + label.width + 1
+            y = label.y + step
+            left = label.x - 1
+            right = label.x + label.width + 1
             is_free = 0 <= y < len(canvas) and set(canvas[y][left:right]) == {" "}
             if is_free and (label.x, y) not in taken and len(found[name]) < most:
                 taken.add((label.x, y))
@@ -255,7 +261,9 @@ def write(picture: Picture, texts: Iterable[tuple[TextSlot, str]]) -> list[str]:
         by_row.setdefault(slot.y, []).append((slot.x, pad(slot, text)))
     rows = list(picture.rows)
     for y, pieces in by_row.items():
-        row, done, parts = rows[y], 0, []
+        row = rows[y]
+        done = 0
+        parts = []
         for x, text in sorted(pieces):
             parts += [row[done:x], text]
             done = x + len(text)

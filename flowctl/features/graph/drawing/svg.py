@@ -53,8 +53,10 @@ def _line(edge: Edge, wire: Wire, orient: Orient) -> str:
     """Return a line with both ends drawn out to the borders of the cards."""
     dx, dy = (1.0, 0.0) if orient is Orient.LR else (0.0, 1.0)
     if wire.back:
-        dx, dy = -dx, -dy
-    first, last = wire.points[0], wire.points[-1]
+        dx = -dx
+        dy = -dy
+    first = wire.points[0]
+    last = wire.points[-1]
     way = [_at(first.x - dx / 2, first.y - dy / 2), *map(_cell, wire.points)]
     way.append(_at(last.x + dx / 2, last.y + dy / 2))
     kind = "error" if edge.error else "back" if wire.back else "plain"
@@ -69,8 +71,10 @@ def _cell(point: Point) -> str:
 def _frame(frame: Frame) -> Iterator[str]:
     """Yield the frame of a group through the middle of its cells, and its title."""
     left, top, right, bottom = frame.area
-    x, y = CELL * (left + 0.5), LINE * (top + 0.5)
-    width, height = CELL * (right - left + 2), LINE * (bottom - top + 2)
+    x = CELL * (left + 0.5)
+    y = LINE * (top + 0.5)
+    width = CELL * (right - left + 2)
+    height = LINE * (bottom - top + 2)
     yield f'<rect class="group" x="{x:g}" y="{y:g}" width="{width}" height="{height}"/>'
     place = f'x="{CELL * (left + 1)}" y="{y + 4:g}" style="text-anchor:start"'
     yield f'<text class="label" {place}>{escape(frame.name)}</text>'
@@ -78,7 +82,8 @@ def _frame(frame: Frame) -> Iterator[str]:
 
 def _card(box: Box, note: str) -> str:
     """Return a card; browsers show its note where the pointer is."""
-    x, y = CELL * (box.x + 1), LINE * (box.y + 1)
+    x = CELL * (box.x + 1)
+    y = LINE * (box.y + 1)
     size = f'width="{CELL * box.width}" height="{LINE * box.height}"'
     hint = f"><title>{escape(printable(note))}</title></rect>" if note else "/>"
     return f'<rect x="{x}" y="{y}" {size}{hint}'

@@ -95,11 +95,13 @@ class _Name:
 
 def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Name, ...]:
     """Return the names of a network since a moment, in order: records keep the name of their time."""
-    found, until = [], control.clock.now()
+    found = []
+    until = control.clock.now()
     for change in reversed(control.store.renaming.history().renamings):
         if change.new == queue_prefix(network) and change.at >= moment:
             found.append(_Name(network, change.at, until))
-            network, until = change.old.removesuffix("."), change.at
+            network = change.old.removesuffix(".")
+            until = change.at
     return (_Name(network, moment, until), *reversed(found))
 
 
@@ -138,7 +140,8 @@ class _Records:
 
     def recipe(self) -> tuple[NetworkSpec, int]:
         """Return the recipe with its version."""
-        at, remedy = clock_time(self.moment, "seconds"), f"flowctl versions {self.network}"
+        at = clock_time(self.moment, "seconds")
+        remedy = f"flowctl versions {self.network}"
         try:
             spec, version = versions.spec_at(self.control, self.network, self.moment)
         except NotFound as error:
@@ -178,7 +181,8 @@ class _Records:
     def concurrency(self) -> dict[str, dict[str, int]]:
         """The last measurements of each processor, by metric."""
         found: dict[str, dict[str, int]] = {}
-        since, prefix = self.moment - UNCHANGED, address_prefix(self.former)
+        since = self.moment - UNCHANGED
+        prefix = address_prefix(self.former)
         for sample in self.control.store.scheduling.samples(
             "processor", "", "", since, self.moment
         ):

@@ -99,7 +99,8 @@ class DraftedView(GraphView):
         if self.reading.at is not None:
             self.display_reading()
         if self._pending_item is not None and self.hops:  # the item is outside of the drawn part
-            self.hops, self.middle = 0, ""
+            self.hops = 0
+            self.middle = ""
             self.redraw()
             self.go_to(self._pending_item)
         if self.draft:  # the picture shows it already
@@ -249,7 +250,8 @@ class DraftedView(GraphView):
 
     def _mark_trial(self, notes: Mapping[Item, Span]) -> None:
         """Show what the trial run did instead of other notes; all that it did not reach steps back."""
-        widget, trial = self.graph_widget, self.trial
+        widget = self.graph_widget
+        trial = self.trial
         widget.notes = trial_notes.marks(trial) if trial else notes
         widget.prints = trial_notes.prints(trial) if trial else {}
         if self.seen:  # numbers of the network would look like part of the trial

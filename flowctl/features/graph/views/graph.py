@@ -98,10 +98,13 @@ class Graph(PanelledView):
 
     def reader(self) -> Read:
         """Read the network and its numbers, with a new layout if it has changed."""
-        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
+        network = self.network
+        request = self.graph_request()
+        last = self.graph_widget.sketch
         kept = self.main_screen.drafts.all()
         shown = self.snapshot.spec.name if self.snapshot else ""
-        spec, revision = NetworkSpec(name=network or shown), 0
+        spec = NetworkSpec(name=network or shown)
+        revision = 0
         meter = CardMeter()
 
         def read(control: Control) -> NetworkSnapshot:
@@ -136,7 +139,8 @@ class Graph(PanelledView):
 
     def target(self) -> Target | None:
         """Return the selected processor, socket or plug."""
-        item, seen = self.graph_widget.cursor, self.seen
+        item = self.graph_widget.cursor
+        seen = self.seen
         if item is None or seen is None:
             return self.place.about
         found = self._target(seen, item)
@@ -184,7 +188,8 @@ class Graph(PanelledView):
 
     def heading(self) -> list[Span]:
         """Show the network, and the selected zoom and part."""
-        seen, drawn = self.seen, self.graph_widget.sketch
+        seen = self.seen
+        drawn = self.graph_widget.sketch
         if seen is None or drawn is None or not seen.topology.network.name:
             return [Span("There are no networks yet" if seen else "graph")]
         found = [Span(seen.topology.network.name)]
@@ -223,7 +228,8 @@ class Graph(PanelledView):
     def _reach(self, item: Item) -> None:
         """Select an item that may be outside of the drawn part or zoom."""
         if self.hops or (self.zoom is Zoom.SOCKETS and not item.is_edge):
-            self.hops, self.middle = 0, ""
+            self.hops = 0
+            self.middle = ""
             self.zoom = None if self.zoom is Zoom.SOCKETS else self.zoom
             self._pending_item = item
             self.redraw()
@@ -232,7 +238,8 @@ class Graph(PanelledView):
 
     def do_enter(self) -> None:
         """Apply what is staged; else go into the panel, the processor or its network, or describe the socket or plug."""
-        target, screen = self.target(), self.main_screen
+        target = self.target()
+        screen = self.main_screen
         if self.open_tile():
             return
         if self.draft:  # a double-click; the key applies the draft
@@ -258,7 +265,8 @@ class Graph(PanelledView):
 
     def do_retry(self) -> None:
         """Retry the dead letters of all sockets of the selected processor."""
-        target, screen = self.target(), self.main_screen
+        target = self.target()
+        screen = self.main_screen
         dead = [s for s in self._sockets(target.name) if s.document["dead"]] if target else []
         if self.draft:
             screen.show_message(
@@ -292,12 +300,14 @@ class Graph(PanelledView):
 
     def problems(self) -> list[Item]:
         """Return the items with problems in the drawn part."""
-        drawn, seen = self.graph_widget.sketch, self.seen
+        drawn = self.graph_widget.sketch
+        seen = self.seen
         return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
 
     def way(self, drawn: RenderedGraph) -> list[Item]:
         """Order the items so that `n` leads from one without a problem to a failing card first."""
-        items, seen = super().way(drawn), self.seen
+        items = super().way(drawn)
+        seen = self.seen
         if seen is None or self._searched:
             return items
         ranks = {

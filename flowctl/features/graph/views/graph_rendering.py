@@ -65,8 +65,10 @@ class _Sheet:
         """Set the color of cells in a row."""
         y -= self.window.y
         if 0 <= y < len(self.tones):
-            row, x = self.tones[y], x - self.window.x
-            first, last = max(0, x), min(len(row), x + width)
+            row = self.tones[y]
+            x = x - self.window.x
+            first = max(0, x)
+            last = min(len(row), x + width)
             if first < last:
                 row[first:last] = [tone] * (last - first)
 
@@ -74,20 +76,24 @@ class _Sheet:
         """Replace the characters of cells in a row."""
         y -= self.window.y
         if 0 <= y < len(self.chars):
-            row, x = self.chars[y], x - self.window.x
-            first, last = max(0, x), min(len(row), x + len(text))
+            row = self.chars[y]
+            x = x - self.window.x
+            first = max(0, x)
+            last = min(len(row), x + len(text))
             if first < last:
                 row[first:last] = text[first - x : last - x]
 
     def thicken(self, x: int, y: int, table: Mapping[int, int]) -> None:
         """Draw a cell with heavy lines."""
-        x, y = x - self.window.x, y - self.window.y
+        x = x - self.window.x
+        y = y - self.window.y
         if 0 <= y < len(self.chars) and 0 <= x < len(self.chars[y]):
             self.chars[y][x] = self.chars[y][x].translate(table)
 
     def char(self, x: int, y: int) -> str:
         """Return the character of a cell."""
-        x, y = x - self.window.x, y - self.window.y
+        x = x - self.window.x
+        y = y - self.window.y
         inside = 0 <= y < len(self.chars) and 0 <= x < len(self.chars[y])
         return self.chars[y][x] if inside else ""
 
@@ -97,7 +103,8 @@ class _Sheet:
 
 
 def _line(text: str, tones: list[Tone]) -> Line:
-    spans, x = [], 0
+    spans = []
+    x = 0
     for tone, run in groupby(tones):
         size = len(list(run))
         spans.append(Span(text[x : x + size], tone))
@@ -131,7 +138,8 @@ def _write(sheet: _Sheet, slot: TextSlot, spans: Sequence[Span]) -> None:
     padded = pad(slot, text)
     x = slot.x + padded.index(text)
     if slot.middle and len(text) < slot.width:
-        x, spans = x - 1, [Span(f" {text} ", spans[0].tone)]
+        x = x - 1
+        spans = [Span(f" {text} ", spans[0].tone)]
     for piece, tone in spans:
         sheet.write(x, slot.y, piece)
         sheet.tint(x, slot.y, len(piece), tone)
@@ -164,7 +172,8 @@ def _title_tone(scene: Scene, item: Item) -> Tone:
 
 def _label_note(scene: Scene, item: Item, written: Written) -> Span | None:
     """Return the note of a line in the slot where it is shown, and an empty text in the others."""
-    note, picture = scene.notes.get(item), scene.drawing.picture
+    note = scene.notes.get(item)
+    picture = scene.drawing.picture
     if note is None:
         return None
     is_above = len(note.text) > picture.labels[item.name].width and bool(
@@ -187,7 +196,8 @@ def _shorten(note: str, width: int) -> str:
 
 def _card_notes(scene: Scene, item: Item) -> list[Span]:
     """Return the first lines of a card with a note: the note, wrapped, and what was printed."""
-    note, printed = scene.notes.get(item), scene.prints.get(item)
+    note = scene.notes.get(item)
+    printed = scene.prints.get(item)
     if note is None:
         return []
     _, *slots = scene.drawing.picture.cards[item.name]
@@ -231,7 +241,8 @@ def overlap(one: Box, other: Box) -> bool:
 
 def _is_seen(window: Box, points: Sequence[Point]) -> bool:
     """Return whether a part of a line may be in the window."""
-    xs, ys = [point.x for point in points], [point.y for point in points]
+    xs = [point.x for point in points]
+    ys = [point.y for point in points]
     beside = max(xs) < window.x or min(xs) >= window.x + window.width
     return not beside and max(ys) >= window.y and min(ys) < window.y + window.height
 
@@ -301,7 +312,8 @@ def label_tone(numbers: PlugLive | None) -> Tone:
 
 
 def _show_cursor(scene: Scene, sheet: _Sheet) -> None:
-    item, layout = scene.cursor, scene.drawing.layout
+    item = scene.cursor
+    layout = scene.drawing.layout
     if item is None:
         return
     table = HEAVY_ASCII if scene.drawing.options.ascii else HEAVY
@@ -328,7 +340,8 @@ def _wire_cells(wire: Wire, sheet: _Sheet) -> Iterator[tuple[int, int]]:
 
 
 def _rim(box: Box) -> Iterator[tuple[int, int]]:
-    right, bottom = box.x + box.width - 1, box.y + box.height - 1
+    right = box.x + box.width - 1
+    bottom = box.y + box.height - 1
     for y in range(box.y, bottom + 1):
         for x in (
             range(box.x, right + 1) if y in (box.y, bottom) and box.height > 1 else (box.x, right)
@@ -355,5 +368,6 @@ def inset(scene: Scene, small: Minimap) -> list[Line]:
 
 def _fill(tones: list[list[Tone]], box: Box, tone: Tone) -> None:
     for row in tones[max(0, box.y) : box.y + box.height]:
-        first, last = max(0, box.x), min(len(row), box.x + box.width)
+        first = max(0, box.x)
+        last = min(len(row), box.x + box.width)
         row[first:last] = [tone] * max(0, last - first)

@@ -67,7 +67,8 @@ class GraphWidget(Scrollable):
 
     def set_sketch(self, sketch: RenderedGraph) -> None:
         """Show another drawing with the same selection, or that of a neighbour if the item is gone."""
-        before, self.sketch = self.sketch, sketch
+        before = self.sketch
+        self.sketch = sketch
         if self.cursor is None or not self._knows(self.cursor):
             near = neighbours(before.graph, self.cursor) if before and self.cursor else []
             order = in_order(sketch.graph, sketch.drawing.layout)
@@ -98,7 +99,8 @@ class GraphWidget(Scrollable):
     def _margins(self) -> tuple[int, int]:
         """The free columns to the left of a small drawing, and the free rows above it."""
         assert self.sketch is not None
-        layout, (width, height) = self.sketch.drawing.layout, self.size
+        layout = self.sketch.drawing.layout
+        (width, height) = self.size
         return max(0, (width - layout.width) // 2), max(0, (height - layout.height) // 2)
 
     def _scene(self) -> Scene:
@@ -111,7 +113,8 @@ class GraphWidget(Scrollable):
 
     def _keep_in_view(self) -> None:
         assert self.sketch is not None
-        layout, size = self.sketch.drawing.layout, self.size
+        layout = self.sketch.drawing.layout
+        size = self.size
         if self.cursor is not None:
             box = place(self.sketch.drawing.picture, self.cursor)
             self.left = _window_start(self.left, size.width, box.x, box.width)
@@ -121,7 +124,8 @@ class GraphWidget(Scrollable):
 
     def _with_map(self, lines: list[Line], scene: Scene) -> list[Line]:
         """Add a small map in a corner without cards, or else in the one that is farthest from the cursor."""
-        width, height = min(_MAP[0], self.size.width // 5), min(_MAP[1], self.size.height // 5)
+        width = min(_MAP[0], self.size.width // 5)
+        height = min(_MAP[1], self.size.height // 5)
         small = inset(scene, self._small(width, height))
         wide = max((len(line.text) for line in small), default=0)
         box = self._cursor_box()
@@ -171,7 +175,8 @@ class GraphWidget(Scrollable):
     def go(self, item: Item, via: str = "") -> None:
         """Select an item."""
         if self.sketch is not None and self._knows(item):
-            self.cursor, self.via = item, via
+            self.cursor = item
+            self.via = via
             self.draw()
             self.post_message(self.Moved())
 
@@ -179,7 +184,8 @@ class GraphWidget(Scrollable):
         """Select the next item in a direction; return whether there is one."""
         if self.sketch is None or self.cursor is None:
             return False
-        drawing, here = self.sketch.drawing, self.cursor
+        drawing = self.sketch.drawing
+        here = self.cursor
         found = step(drawing.graph, drawing.layout, here, side, self.via)
         if found is None:
             return False
@@ -215,7 +221,8 @@ class GraphWidget(Scrollable):
         if self.sketch is None or self.sketch.zoom is Zoom.MAP:
             return
         side, above = self._margins
-        x, y = event.x - side + self.left, event.y - above + self.top
+        x = event.x - side + self.left
+        y = event.y - above + self.top
         drawing = self.sketch.drawing
         found = at(drawing.graph, drawing.picture, x, y)
         if found is not None:
@@ -237,7 +244,8 @@ def _window_start(first: int, room: int, at: int, size: int) -> int:
 def _frame(lines: list[Line], width: int) -> list[Line]:
     edge = Span("│", Tone.DIM)
     rows = [Line((edge, *line.spans, Span(" " * (width - len(line.text))), edge)) for line in lines]
-    top, bottom = f"╭{'─' * width}╮", f"╰{'─' * width}╯"
+    top = f"╭{'─' * width}╮"
+    bottom = f"╰{'─' * width}╯"
     return [Line((Span(top, Tone.DIM),)), *rows, Line((Span(bottom, Tone.DIM),))]
 
 

@@ -248,7 +248,8 @@ class GraphView(View):
 
     def do_around(self) -> None:
         """Show only objects near the selected one: up to 1, 2 or 3 plugs away, then all again."""
-        item, drawn = self.graph_widget.cursor, self.graph_widget.sketch
+        item = self.graph_widget.cursor
+        drawn = self.graph_widget.sketch
         if item is None or drawn is None:
             return
         if not self.hops or not self.middle:
@@ -316,7 +317,8 @@ class GraphView(View):
             return True
         inside = self.place.about is not None and self.place.about.kind != "network"
         if self.hops and not inside:
-            self.hops, self.middle = 0, ""
+            self.hops = 0
+            self.middle = ""
             self._pending_item = self.graph_widget.cursor
             self.redraw()
             return True

@@ -81,7 +81,8 @@ def plug_text(numbers: PlugLive | None) -> str:
     waits = "?" if numbers.depth is None else f"{numbers.depth:,}"
     parts = [f"{waits} waiting{_WAYS[numbers.trend]}"]
     parts.append(f"in {rate(numbers.in_rate)}/s out {rate(numbers.out_rate)}/s")
-    full, empty = numbers.fills_in, numbers.drains_in
+    full = numbers.fills_in
+    empty = numbers.drains_in
     if full is not None:
         parts.append(f"full in {span(full)}")
     elif empty:

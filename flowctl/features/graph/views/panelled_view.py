@@ -133,7 +133,8 @@ class PanelledView(DraftedView, Dashboard):
         self._poll()
 
     def _entitle(self, target: Target | None) -> None:
-        graph, state = self.tile("graph"), self.tile("state")
+        graph = self.tile("graph")
+        state = self.tile("state")
         graph.title, graph.note = self.heading(), self.totals()
         state.title = [Span(self.panels.title(target))]
         has_tabs = state in self.places and len(self.tabs(state)) > 1
@@ -212,7 +213,8 @@ class PanelledView(DraftedView, Dashboard):
 
     def show_details(self) -> None:
         """Enlarge the failures of the selection, or its state if it has none."""
-        target, errors = self.target(), self.tile("errors")
+        target = self.target()
+        errors = self.tile("errors")
         fails = target is not None and target.is_failing and errors in self.places
         self.show_only(errors if fails else self.tile("state"))
 
@@ -226,7 +228,9 @@ class PanelledView(DraftedView, Dashboard):
 
     def open_tile(self) -> bool:
         """Open the view with all that the focused panel shows a part of; return whether it has one."""
-        name, screen, subject = self.focused_tile.name, self.main_screen, self.panels.subject
+        name = self.focused_tile.name
+        screen = self.main_screen
+        subject = self.panels.subject
         target = self.target()
         if name == "graph" or target is None or screen.stage:
             return False

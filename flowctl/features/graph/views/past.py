@@ -70,8 +70,11 @@ class Past(GraphView):
 
     def reader(self) -> Read:
         """Read what was recorded for the moment."""
-        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
-        shown, text = self.moment, self.place.filter or _DEFAULT
+        network = self.network
+        request = self.graph_request()
+        last = self.graph_widget.sketch
+        shown = self.moment
+        text = self.place.filter or _DEFAULT
 
         def read(control: Control) -> PastSnapshot:
             at = shown or past_moment(text, control.clock.now())
@@ -90,12 +93,14 @@ class Past(GraphView):
 
     def heading(self) -> list[Span]:
         """Show the time, the selected item, and what is not recorded."""
-        seen, item = self.seen, self.graph_widget.cursor
+        seen = self.seen
+        item = self.graph_widget.cursor
         if not isinstance(seen, PastSnapshot):
             return [Span(self.words)]
         if self.reading.error is not None:
             return [Span(self.reading.error.message, Tone.BAD)]
-        past, now = seen.past, self.main_screen.now()
+        past = seen.past
+        now = self.main_screen.now()
         found = [
             Span(self.network, Tone.STRONG),
             Span(f" at {clock_time(past.moment, 'seconds')}", Tone.CHIP),
@@ -123,7 +128,8 @@ class Past(GraphView):
 
     def problems(self) -> list[Item]:
         """Return the items with problems in the drawn part."""
-        drawn, seen = self.graph_widget.sketch, self.seen
+        drawn = self.graph_widget.sketch
+        seen = self.seen
         return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
 
     def do_enter(self) -> None:

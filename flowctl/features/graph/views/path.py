@@ -53,7 +53,9 @@ class Path(GraphView):
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
-        self.zoom, self.middle, self.hops = None, "", 0
+        self.zoom = None
+        self.middle = ""
+        self.hops = 0
         self.graph_widget.only_found = True
         self._hops: list[Hop] = []
 
@@ -63,7 +65,9 @@ class Path(GraphView):
 
     def reader(self) -> Read:
         """Read the run and its network."""
-        about, request, last = self.place.about, self.graph_request(), self.graph_widget.sketch
+        about = self.place.about
+        request = self.graph_request()
+        last = self.graph_widget.sketch
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
@@ -122,7 +126,8 @@ class Path(GraphView):
         if not isinstance(self.seen, RunSnapshot):
             return [Span(self.words)]
         found = [Span(f"run {self.seen.run[:12]}", Tone.STRONG), Span(f"  {whole(self._hops)}")]
-        hop, here = self.hop(), self.graph_widget.cursor
+        hop = self.hop()
+        here = self.graph_widget.cursor
         if hop is not None:
             found += [Span("  "), Span(hop.name, Tone.HERE), Span(f"  {hop.words}", _tone(hop))]
         elif here is not None:

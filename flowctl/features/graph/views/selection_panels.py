@@ -57,7 +57,8 @@ class SelectionPanels:
     """The contents of the panels by name, and the feeds that they need."""
 
     def __init__(self, view: DraftedView, key_of: Keys, redraw: Callable[..., None]) -> None:
-        self._view, self._key_of = view, key_of
+        self._view = view
+        self._key_of = key_of
         self._target = Target("network", "")
         self.subject = activity.Subject("")
         self._book = Book(_LOG_LINES)
@@ -81,7 +82,8 @@ class SelectionPanels:
 
     def select(self, target: Target | None) -> None:
         """Be about another object."""
-        seen, network = self._view.seen, self.subject.network
+        seen = self._view.seen
+        network = self.subject.network
         if seen is None or target is None:
             return
         self._target, self.subject = target, _subject(seen.topology, target)
@@ -94,7 +96,8 @@ class SelectionPanels:
 
     def poll(self, visible: Collection[str], ticks: int) -> None:
         """Start the reads that are due for these panels."""
-        seen, name = self._view.seen, self._target.name
+        seen = self._view.seen
+        name = self._target.name
         if seen is None or not self.subject.network:
             return
         overlay = seen.reading.overlay
@@ -120,7 +123,8 @@ class SelectionPanels:
         return partial(activity.failures, subject=self.subject)
 
     def _read_charts(self) -> Read:
-        kind, address = self._target.kind, self._target.address
+        kind = self._target.kind
+        address = self._target.address
         return lambda control: [*metrics.charts(control, kind, address, minutes=_MINUTES).values()]
 
     def _read_log(self) -> Read:
@@ -140,7 +144,8 @@ class SelectionPanels:
 
     def title(self, target: Target | None) -> str:
         """Return the name of the selection."""
-        drawn, item = self._view.graph_widget.sketch, self._view.graph_widget.cursor
+        drawn = self._view.graph_widget.sketch
+        item = self._view.graph_widget.cursor
         if target is None or drawn is None or item is None:
             return "getting started"
         edges = (edge for edge in drawn.graph.edges if item.is_edge and edge.name == item.name)
@@ -156,7 +161,9 @@ class SelectionPanels:
 
     def _state(self, width: int, height: int) -> list[Line]:
         view = self._view
-        seen, item, target = view.seen, view.graph_widget.cursor, view.target()
+        seen = view.seen
+        item = view.graph_widget.cursor
+        target = view.target()
         if seen is None or item is None or target is None:
             keys = [(self._key_of(name), words) for name, words in _BEGIN]
             return [row for key in keys if key[0] for row in hint_lines([key], width)]
@@ -202,7 +209,8 @@ class SelectionPanels:
         return centered(f"no calls on record{key and f'; {key} sends a message'}", width, height)
 
     def _errors(self, width: int, height: int) -> list[Line]:
-        view, found = self._view, self.feeds["errors"].value
+        view = self._view
+        found = self.feeds["errors"].value
         target = view.target() or self._target
         keys = retry_hint(target, self._key_of)
         if not found and not target.document.get("dead"):
@@ -231,7 +239,8 @@ class SelectionPanels:
         return found or centered("no log lines", width, height)
 
     def _code(self, width: int, height: int) -> Sequence[Line]:
-        seen, subject = self._view.seen, self.subject
+        seen = self._view.seen
+        subject = self.subject
         text = _code_of(seen.topology, subject) if seen else ""
         return _highlighted(text) or centered("no code: no worker has loaded it", width, height)
 

@@ -84,9 +84,11 @@ class Selected:
         numbers = self.reading.overlay.of(name)
         if self.target.kind == "plug" and plug:
             live = self.reading.overlay.plugs.get(name, PlugLive())
-            notes, facts = [self._plug_note(plug, live)], [*_plug_facts(plug, live)]
+            notes = [self._plug_note(plug, live)]
+            facts = [*_plug_facts(plug, live)]
         elif self.target.kind != "network" and processor and numbers:
-            notes, facts = [*self._notes(processor, numbers)], [*self._facts(processor, numbers)]
+            notes = [*self._notes(processor, numbers)]
+            facts = [*self._facts(processor, numbers)]
         else:
             return []
         notes += self._other_notes(name if self.target.kind != "plug" else "")
@@ -168,7 +170,8 @@ class Selected:
         yield Note("✗", text, Tone.BAD, "", [*keys, *retry_hint(self.target, self.key)])
 
     def _bottleneck(self, processor: Processor, limit: Limit) -> Note:
-        more, keys = limit.concurrency - processor.spec.concurrency, []
+        more = limit.concurrency - processor.spec.concurrency
+        keys = []
         if 0 < more <= _MOST_PRESSES and self.key("stage.more"):
             presses = " ".join([*[self.key("stage.more")] * more, self.key("look.open")])
             keys = [(presses, f"scale to {limit.concurrency}")]
@@ -188,7 +191,8 @@ class Selected:
             flows = bool(live.in_rate or live.out_rate)
             return Note("●", "Messages pass at once" if flows else "Idle", Tone.GOOD)
         trend = {Trend.GROWING: ", growing", Trend.SHRINKING: ", shrinking"}.get(live.trend, "")
-        full, empty = live.fills_in, live.drains_in
+        full = live.fills_in
+        empty = live.drains_in
         until = f"; full in {span(full)}" if full is not None else ""
         until = until or (f"; empty in {span(empty)}" if empty else "")
         advice = f"They wait for {processor_of(plug.spec.target)}."
@@ -198,7 +202,8 @@ class Selected:
     def _other_notes(self, card: str) -> Iterator[Note]:
         if not self.reading.broker:
             yield Note("✗", "The broker does not respond: depths are unknown", Tone.BAD)
-        overlay, is_task = self.reading.overlay, self.target.kind == "socket"
+        overlay = self.reading.overlay
+        is_task = self.target.kind == "socket"
         numbers = overlay.sockets if is_task else overlay.processors
         dead = [name for name, item in numbers.items() if item.dead_letters and name != card]
         if dead:
@@ -210,7 +215,8 @@ class Selected:
             yield Note("▲", f"{cause} limits the flow", Tone.DIM, "", keys)
 
     def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
-        spec, activity = processor.spec, self.activity
+        spec = processor.spec
+        activity = self.activity
         yield from _load(processor, numbers)
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
@@ -231,7 +237,8 @@ class Selected:
         yield from self._connections(sockets)
 
     def _connections(self, sockets: Sequence[Socket]) -> Iterator[tuple[str, Span]]:
-        names, plugs = {socket.name for socket in sockets}, [p.spec for p in self.topology.plugs]
+        names = {socket.name for socket in sockets}
+        plugs = [p.spec for p in self.topology.plugs]
         inbound = [plug for plug in plugs if plug.target in names]
         if self.target.kind != "socket":
             yield "sockets", Span(", ".join(socket.spec.name for socket in sockets), Tone.NAME)

@@ -70,7 +70,8 @@ def describe_item(trial: Trial, item: Item) -> list[Span]:
         return [Span("not reached", Tone.DIM)]
     chosen = next(iter(failures(found)), found[-1])
     spans = [Span(f"{plural(len(found), 'call')}, such as ", Tone.DIM)] if len(found) > 1 else []
-    call, given = chosen.call, Span(_input_text(chosen))
+    call = chosen.call
+    given = Span(_input_text(chosen))
     if item.is_edge:
         return [*spans, given]
     if call.failure:  # first, as the end of the line may be cut
@@ -115,7 +116,8 @@ def _calls_through(found: Records) -> Records:
 
 def _outcome(found: Records) -> Span:
     """Return the outcome of the only call, or the number of calls."""
-    failed, last = failures(found), found[-1]
+    failed = failures(found)
+    last = found[-1]
     if last.call.status is CallStatus.RUNNING:
         return Span(f"● running{f', call {len(found)}' if len(found) > 1 else ''}", Tone.WARN)
     is_partial = not failed and any(records.call.is_omitted for records in found)
@@ -135,7 +137,8 @@ def _sent_text(found: Records, results: Mapping[str, Result | None]) -> str:
     """Return the only value of a line: the input of a call, or what its sender returned if it is part of a join."""
     if len(found) > 1:
         return f"{len(found)} values"
-    given, call = found[0].given, found[0].call
+    given = found[0].given
+    call = found[0].call
     result = results.get(call.parent) if call.parent else None
     if result and (given is None or given.content_type == ARGUMENTS):
         return body_text(result)

@@ -277,7 +277,8 @@ def build(
             "its python3 cannot make a venv with pip",
             remedy="install it there: apt install python3-venv",
         )
-    inner, tool = f"{folder}/bin/python", f"{folder}/installer"
+    inner = f"{folder}/bin/python"
+    tool = f"{folder}/installer"
     bare = ("--without-pip",) if pip else ()
     yield InstallStep(run=("mkdir", "-p", found.path))
     yield InstallStep(

@@ -123,7 +123,8 @@ def look() -> Resident:
             for unit in systemd_units.status()
             if unit.name == systemd_units.unit_name("agentd")
         )
-        pid, sentence = unit.pid, unit.sentence or systemd_units.last_words("agentd")
+        pid = unit.pid
+        sentence = unit.sentence or systemd_units.last_words("agentd")
     else:
         members = local_daemons.recorded_daemons(_settings(order, release.parent).paths)
         agent = next((member for member in members if member.program == "agentd"), None)

@@ -51,7 +51,8 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
     groups = read_groups(control.settings)
     known = addresses.known_addresses(control)
     found: dict[str, str] = {}
-    waiting, seen = list(words), set[str]()
+    waiting = list(words)
+    seen = set[str]()
     while waiting:
         word = waiting.pop(0)
         if not word.startswith("@"):

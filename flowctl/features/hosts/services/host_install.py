@@ -384,7 +384,8 @@ def find_agent(control: Control, name: str) -> Agent | None:
 
 def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -> Agent:
     """Wait until the started process has registered in the state database."""
-    there, deadline = began, control.clock.monotonic() + START_TIMEOUT
+    there = began
+    deadline = control.clock.monotonic() + START_TIMEOUT
 
     def is_registered() -> waiting.ConditionState:
         agent = find_agent(control, there.agent)

@@ -78,7 +78,9 @@ class PasswordChange:
         management: str = "",
     ) -> None:
         """`management` is the URL of the management API of RabbitMQ, if it is not the default one."""
-        self._control, self._report, self._management = control, report, management
+        self._control = control
+        self._report = report
+        self._management = management
         settings = control.settings
         self._file = settings.paths.passwords
         own = {"state": settings.state, "broker": settings.broker}
@@ -337,7 +339,8 @@ class PasswordChange:
         """Return the users of RabbitMQ; after an interruption it may have either password."""
         from flowctl.broker.rabbit.management.management import RabbitAccounts
 
-        url, address = self._control.settings.broker, urlsplit(self._management)
+        url = self._control.settings.broker
+        address = urlsplit(self._management)
         if address.username == urlsplit(url).username:  # its password may be the replaced one
             address = address._replace(netloc=address.netloc.rpartition("@")[2])
         known = passwords.read_passwords(self._file, url)

@@ -90,7 +90,8 @@ def _empty(control: Control, name: str, report: Report) -> None:
 
     def look() -> waiting.ConditionState:
         nonlocal deadline
-        agent, now = find_agent(control, name), control.clock.monotonic()
+        agent = find_agent(control, name)
+        now = control.clock.monotonic()
         if agent is None or agent.status in GONE:
             return waiting.ConditionState(True, "")
         sentence = f"agent {name} finishes its running calls"

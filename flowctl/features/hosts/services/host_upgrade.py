@@ -61,7 +61,9 @@ class Upgrade:
     def __init__(
         self, control: Control, sent: WheelSet, report: Callable[[str, str], None]
     ) -> None:
-        self._control, self._sent, self._report = control, sent, report
+        self._control = control
+        self._sent = sent
+        self._report = report
         self._prepared: dict[str, PreparedHost] = {}
         self._outcomes: dict[str, HostOutcome] = {}
         self._failed = ""
@@ -108,7 +110,8 @@ class Upgrade:
 
     def _replace_workers(self, prepared: PreparedHost) -> HostOutcome:
         """Replace the workers of other releases, unless a host has failed."""
-        host, outcome = prepared.host, self._outcomes[prepared.host.name]
+        host = prepared.host
+        outcome = self._outcomes[prepared.host.name]
         if self._failed:
             if outcome.done != "upgraded":
                 return outcome
@@ -163,7 +166,8 @@ class Upgrade:
 
     def _switch(self, prepared: PreparedHost) -> HostOutcome:
         """Let a host run the new version, unless an earlier host failed."""
-        host, found = prepared.host, prepared.found
+        host = prepared.host
+        found = prepared.found
         if self._failed:
             message = f"not upgraded, because {self._failed} failed"
             return HostOutcome(host.name, "skipped", release=found.release, message=message)
@@ -178,7 +182,8 @@ class Upgrade:
 
     def _return(self, prepared: PreparedHost, outcome: HostOutcome) -> HostOutcome:
         """Let a host run its earlier version again after the new one failed."""
-        host, earlier = prepared.host, prepared.found.release
+        host = prepared.host
+        earlier = prepared.found.release
         if prepared.obstacle:
             message = f"{outcome.message}; cannot return to {earlier}: {prepared.obstacle}"
             return replace(outcome, message=message)

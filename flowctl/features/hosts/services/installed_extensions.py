@@ -28,7 +28,8 @@ def copy_extensions(earlier: Path, target: Path) -> list[str]:
     Raises:
         Refused: one has no list of its files, or was compiled for another Python.
     """
-    old, present = _packages(earlier), _packages(target)
+    old = _packages(earlier)
+    present = _packages(target)
     waiting = [name for name, package in old.items() if _is_extension(package)]
     copied: list[str] = []
     while waiting:

@@ -171,7 +171,8 @@ class Shell:
         from fabric.runners import Remote
         from invoke.exceptions import CommandTimedOut
 
-        stderr_lines, runner = _Lines(self.report), Remote(self._connection)
+        stderr_lines = _Lines(self.report)
+        runner = Remote(self._connection)
         runner.input_sleep = _POLL
         runner.send_interrupt = partial(_give_up, runner)
         try:
@@ -283,7 +284,8 @@ class _Lines:
     """A stream that passes on complete lines."""
 
     def __init__(self, report: Callable[[str], None]) -> None:
-        self._report, self._rest = report, ""
+        self._report = report
+        self._rest = ""
         self.lines: list[str] = []
 
     def write(self, text: str) -> None:

@@ -39,7 +39,8 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
         raise InvalidInput(f'--since "{since}" is not in the past', remedy="such as --since 1h")
 
     def text() -> str:
-        width, is_plain = shutil.get_terminal_size().columns, not is_utf8(sys.stdout)
+        width = shutil.get_terminal_size().columns
+        is_plain = not is_utf8(sys.stdout)
         lines = stats.printed(_read(control, address, minutes), width, minutes, ascii_only=is_plain)
         found = "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
         return found.translate(_FRAMES) if is_plain else found

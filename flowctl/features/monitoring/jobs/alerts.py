@@ -82,7 +82,8 @@ class AlertMonitor:
         rules = {rule.name: rule for rule in alerts.rules(self._control)}
         raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
-        seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
+        seen = self._snapshots.current()
+        failures = checks.recent_failures(self._control)
         report = self._control.store.scheduling.extensions()
         described = {
             **dict(self._canaries(seen, now)),
@@ -258,7 +259,8 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     processors = {(item.network, item.name): item for item in seen.fleet.processors}
     found: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
-        depth, network = seen.depths.get(queue), network_of(QueueName(queue))
+        depth = seen.depths.get(queue)
+        network = network_of(QueueName(queue))
         if not (depth and depth.waiting and owner in processors):
             continue
         if queue in seen.model.consumers:

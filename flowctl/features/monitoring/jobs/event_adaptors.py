@@ -62,7 +62,8 @@ class Adaptor:
         bare, _, channels = url.partition("#")
         self._control = control
         self._term = term
-        self._url, self.place = bare, redact_url(url)
+        self._url = bare
+        self.place = redact_url(url)
         self._secrets = [*secrets_in(url)]
         self._name = derived_id("adaptor", url)
         self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
@@ -95,7 +96,8 @@ class Adaptor:
         except SystemExit as error:
             self._put_off(RuntimeError(f"the adaptor called exit({error.code!r})"))
         else:
-            self._failures, self.error = 0, ""
+            self._failures = 0
+            self.error = ""
 
     def _put_off(self, error: Exception) -> None:
         self._failures += 1
@@ -141,7 +143,8 @@ class Adaptor:
     def _begin(self) -> Mark:
         """Return the cursor to continue from: the stored one or now, but not too far behind."""
         events = self._control.store.events
-        newest, mark = events.mark(), events.cursor(self._name)
+        newest = events.mark()
+        mark = events.cursor(self._name)
         if mark is None:
             self._advance(newest)
             return newest
@@ -156,7 +159,8 @@ class Adaptor:
         self._since = self._control.clock.monotonic()
 
     def _record_dropped(self, count: int) -> None:
-        now, place = self._control.clock.now(), self.place
+        now = self._control.clock.now()
+        place = self.place
         note = f"{count} events were dropped: the adaptor was too slow or unavailable for too long"
         log.warning("%s: %s", place, note)
         event = Event(id=0, at=now, kind="adaptor", object=place, action="dropped", note=note)
@@ -204,8 +208,11 @@ class AlertAdaptor(Adaptor):
         return str(error) if is_worded else super()._reason(error)
 
     def _work(self) -> None:
-        channel, alerts, term = self._open(), self._control.store.alerts, self._term
-        name, options = channel.identity, channel.options
+        channel = self._open()
+        alerts = self._control.store.alerts
+        term = self._term
+        name = channel.identity
+        options = channel.options
         channel.catch_up()
         sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
         if self._delivered > sent:

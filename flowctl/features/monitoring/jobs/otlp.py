@@ -82,7 +82,9 @@ def export(url: str, documents: Sequence[dict[str, Any]]) -> None:
 
 def span_of(document: Mapping[str, Any]) -> Span | None:
     """Return the span of an attempt at a call, or None if its trace is not sampled."""
-    call, run, attempt = document["name"], document["run"], document["attempt"]
+    call = document["name"]
+    run = document["run"]
+    attempt = document["attempt"]
     trace_id, parent, is_sampled = trace_of(run, document.get("traceparent", ""))
     if not is_sampled:
         return None
@@ -172,7 +174,8 @@ def _post(place: str, spans: Sequence[tuple[Mapping[str, Any], Span]]) -> None:
     body = msgspec.json.encode(_request(spans))
     headers = dict(_pairs(_option("HEADERS"))) | {"Content-Type": "application/json"}
     if _option("COMPRESSION") == "gzip":
-        body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
+        body = gzip.compress(body, 1)
+        headers["Content-Encoding"] = "gzip"
     client = _option("CLIENT_CERTIFICATE"), _option("CLIENT_KEY")
     session = requests.Session()
     if authority := _option("CERTIFICATE"):

@@ -52,7 +52,9 @@ class SendLearner:
             self._senders = {}
             return
         ids = {(socket.network, socket.name): socket.id for socket in sockets}
-        at, stored, present = int(now.timestamp()), self._stored, set(ids.values())
+        at = int(now.timestamp())
+        stored = self._stored
+        present = set(ids.values())
         noted = self._resolve() | self._linked
         self._linked = set()
         pairs = {(ids[a], ids[b]) for a, b in noted if a in ids and b in ids}
@@ -68,9 +70,11 @@ class SendLearner:
 
     def _resolve(self) -> set[tuple[Place, Place]]:
         """Remove the noted calls, and return the sockets of their senders and their own."""
-        new, senders = self._sent, self._senders
+        new = self._sent
+        senders = self._senders
         sent = new | self._unresolved
         senders |= self._store.senders({parent for parent, _, _ in sent} - senders.keys())
-        self._sent, self._senders = set(), {}
+        self._sent = set()
+        self._senders = {}
         self._unresolved = {call for call in new if call[0] not in senders}
         return {(senders[parent], (net, name)) for parent, net, name in sent if parent in senders}

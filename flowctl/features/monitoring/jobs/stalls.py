@@ -85,7 +85,8 @@ class StallMeter:
         moment = self._control.clock.monotonic()
         before = self._looks if moment - self._measured_at < _LONGEST_GAP else {}
         stalled = _stalled_for(active, now)
-        looks, stalls = {}, {}
+        looks = {}
+        stalls = {}
         for work in self._due_work(seen):
             key = _key(work.processor)
             still = 0.0
@@ -117,7 +118,8 @@ class StallMeter:
 
     def _due_work(self, seen: Snapshot) -> Iterator[DueWork]:
         """Yield the work of the processors that have some, and should do it."""
-        workers, depths = _reporting_workers(seen), _depths(seen)
+        workers = _reporting_workers(seen)
+        depths = _depths(seen)
         for processor in seen.fleet.processors:
             key = _key(processor)
             has_calls = bool(long_calls(workers[key]))

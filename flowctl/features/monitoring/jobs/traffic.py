@@ -55,13 +55,15 @@ class TrafficMeter:
         self, now: datetime, model: CachedFlows, depths: Mapping[str, Depth]
     ) -> list[Sample]:
         """Return the traffic since the last call, and begin to count again."""
-        since, self._at = self._at, now
+        since = self._at
+        self._at = now
         lengths = {
             name: depth.ready + depth.unacked
             for name, depth in depths.items()
             if name in model.consumers
         }
-        before, self._lengths = self._lengths, lengths
+        before = self._lengths
+        self._lengths = lengths
         if since is None or (seconds := (now - since).total_seconds()) <= 0:
             return []
         empty = partial(Traffic, round(seconds, 3))
@@ -95,7 +97,8 @@ class TrafficMeter:
             calls = self._control.store.traffic.calls
             for network, socket, plug, number in calls.count_joined(since - _COMMIT, now - _COMMIT):
                 self._inputs[network, socket, plug, 0].taken += number
-        inputs, self._inputs = self._inputs, defaultdict(Traffic)
+        inputs = self._inputs
+        self._inputs = defaultdict(Traffic)
         if not inputs:
             return []
         plugs = {(plug.network, plug.name): plug.queue for plug in model.plugs}

@@ -215,7 +215,8 @@ def _edge(plug: Plug, grain: VertexKind) -> Edge:
     source: str = plug.spec.source
     target: str = plug.spec.target
     if grain is VertexKind.PROCESSOR:
-        source, target = _card(plug.spec.source), _card(plug.spec.target)
+        source = _card(plug.spec.source)
+        target = _card(plug.spec.target)
     shown = _way(plug) if grain is VertexKind.SOCKET else _loop(plug).replace(" ", "")
     if plug.spec.name:
         shown = plug.spec.name
@@ -253,7 +254,8 @@ def _way(plug: Plug) -> str:
 
 
 def _loop(plug: Plug) -> str:
-    source, target = _within(plug.spec.source), _within(plug.spec.target)
+    source = _within(plug.spec.source)
+    target = _within(plug.spec.target)
     arrow = "!>" if plug.spec.kind is PlugKind.ERROR else ">"
     way = _way(plug) and f":{_way(plug)}"
     return f"{source}{way} {arrow} {target}"

@@ -73,7 +73,8 @@ class CardMeter:
 
     def measure(self, control: Control, topology: Topology) -> Reading:
         """Return the current numbers of plugs, processors and sockets."""
-        stored, network = self._stored, (topology.network.name, topology.network.revision)
+        stored = self._stored
+        network = (topology.network.name, topology.network.revision)
         if not stored or stored.network != network or control.clock.now() >= stored.expires_at:
             stored = self._stored = _read_stored(control, topology)
         dead = [dead_queue(socket.queue) for socket in topology.sockets]
@@ -110,13 +111,13 @@ def _sides(control: Control, topology: Topology) -> list[Sides]:
 
 
 def _read_stored(control: Control, topology: Topology) -> _Stored:
-    network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
+    network = topology.network
+    now = control.clock.now()
+    began = control.clock.monotonic()
     queues = [socket.queue for socket in topology.sockets]
     queues += [plug.queue for plug in with_queue(topology.plugs)]
-    depths, history = (
-        flow_graphs.earlier_depths(control, network.name),
-        _history(control, queues, now),
-    )
+    depths = flow_graphs.earlier_depths(control, network.name)
+    history = _history(control, queues, now)
     delaying = [plug.queue for plug in with_queue(topology.plugs) if plug.spec.delay]
     timers = stored_calls.count_delayed(control, delaying)
     by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
@@ -148,7 +149,8 @@ def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str
     for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
         if sample.traffic and sample.traffic.seconds:
             values = found.setdefault(sample.object, [0.0] * _STEPS)
-            last, seconds = sample.at.timestamp(), sample.traffic.seconds
+            last = sample.at.timestamp()
+            seconds = sample.traffic.seconds
             for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
                 if 0 <= (index := step - end + _STEPS) < _STEPS:
                     shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
@@ -157,7 +159,8 @@ def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str
 
 
 def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides]) -> Overlay:
-    topology, known = meter.topology, reading.overlay
+    topology = meter.topology
+    known = reading.overlay
     sides = {both.processor: both for both in canaries}
     processors = {
         name: structs.replace(numbers, sides=sides[name]) if name in sides else numbers
@@ -230,7 +233,8 @@ def _socket(
     """Return the numbers of a socket, which consumes these queues."""
     histories = [stored.history[queue] for queue in queues if queue in stored.history]
     by_reason = {wait.reason: wait for wait in stored.waits.get(socket.name, ())}
-    delayed, retrying = by_reason.pop(DELAY, None), by_reason.pop(HoldReason.RETRY, None)
+    delayed = by_reason.pop(DELAY, None)
+    retrying = by_reason.pop(HoldReason.RETRY, None)
     if not socket.spec.join.field:
         by_reason.pop(JOIN, None)
     return structs.replace(

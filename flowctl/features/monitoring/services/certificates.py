@@ -50,7 +50,8 @@ def in_use(settings: Settings) -> list[Certificate]:
 def _of_database(url: str) -> Iterator[Certificate]:
     parts = urlsplit(url)
     options = dict(parse_qsl(parts.query))
-    own, key = options.get("sslcert", ""), options.get("sslkey")
+    own = options.get("sslcert", "")
+    key = options.get("sslkey")
     if own:
         yield from _of_file("database", own)
     host = options.get("host", unquote(parts.hostname or ""))
@@ -110,7 +111,8 @@ def _of_server(
     from cryptography.x509 import load_der_x509_certificate
 
     # The certificate is only read: an expired one must not end the handshake.
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     try:
         with socket.create_connection((host, port), CONNECT_TIMEOUT) as plain:
             if first:

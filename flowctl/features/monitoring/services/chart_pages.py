@@ -96,7 +96,9 @@ def pin_of(control: Control, kind: str, address: str) -> tuple[str, Pin] | None:
         row = next((row for row in queues.rows_of(control) if row.name == address), None)
         if row is None:
             return None
-        network, name, kind = row.network, row.owner, "plug" if row.role == "plug" else "socket"
+        network = row.network
+        name = row.owner
+        kind = "plug" if row.role == "plug" else "socket"
     if kind == "network":
         return address, Pin()
     if kind == "agent":

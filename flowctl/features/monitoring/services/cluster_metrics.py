@@ -99,9 +99,11 @@ class _Counted(NamedTuple):
 
 def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metric]:
     """Yield the calls by processor and by task, under separate names, so that no sum counts one twice."""
-    wholes, tasks = [], []
+    wholes = []
+    tasks = []
     for processor in processors:
-        place, track = _place(processor), processor.spec.track
+        place = _place(processor)
+        track = processor.spec.track
         wholes.append(_Counted(place, track, totals.get(place, Counter())))
         for socket in processor.spec.sockets:
             own = totals.get(
@@ -202,7 +204,8 @@ def _task_queues(rows: Iterable[QueueRow], depths: Mapping[str, Depth]) -> Itera
 
 
 def _waits(control: Control) -> Iterator[Metric]:
-    flows, now = control.store.flows, control.clock.now()
+    flows = control.store.flows
+    now = control.clock.now()
     found = [
         ((wait.network, processor_of(wait.socket), wait.socket, wait.reason), wait)
         for wait in waits.of_sockets(control, flows.sockets(), flows.plugs(), groups=0)

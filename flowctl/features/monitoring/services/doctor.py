@@ -269,7 +269,8 @@ def _accounts(control: Control, management: str) -> Iterator[Finding]:
 
 def _pair(control: Control) -> Iterator[Finding]:
     settings = control.settings
-    state, broker = settings.state.split(":")[0], settings.broker.split(":")[0]
+    state = settings.state.split(":")[0]
+    broker = settings.broker.split(":")[0]
     if not settings.shared and not settings.embedded:
         text = f"{state} and {broker}: one of them is local to this machine"
         remedy = "set both FLOWCTL_STATE and FLOWCTL_BROKER to servers, or neither"

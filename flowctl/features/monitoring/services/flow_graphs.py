@@ -148,7 +148,8 @@ def read_meter(
     queues: Sequence[str] = (),
 ) -> FlowMeter:
     """Read the data for the current numbers, with the depths of further `queues`."""
-    name, now = topology.network.name, control.clock.now()
+    name = topology.network.name
+    now = control.clock.now()
     since = now - timedelta(seconds=SPAN)
     return FlowMeter(
         topology=topology,
@@ -252,7 +253,8 @@ class FlowMeter:
         return self._live(socket.queue, socket.name, leaving, socket.spec.queue.max_length)
 
     def _live(self, queue: str, socket: str, leaving: float | None, limit: int) -> PlugLive:
-        depth, change = self.depth(queue), self._change(queue)
+        depth = self.depth(queue)
+        change = self._change(queue)
         taken = self.depths[queue].unacked if self.depths and depth else 0
         return PlugLive(
             depth=depth,
@@ -476,7 +478,8 @@ class FlowMeter:
         """Return the part of the time of a processor's executors that one of its sockets takes."""
         if len(self._entries[socket.processor]) == 1 or processor.utilisation is None:
             return processor.utilisation
-        own, whole = self._spent[socket.name], self._spent[socket.processor]
+        own = self._spent[socket.name]
+        whole = self._spent[socket.processor]
         if not own:
             return 0.0 if self._is_counted(socket.name) else None
         share = own / max(whole, self._span * (processor.running or 0))

@@ -18,7 +18,8 @@ def list_flows(control: Control, network: str = "") -> list[NetworkRow]:
     """Return a row for each network; numbers of the broker are None while it is unavailable."""
     store = control.store
     depths = _depths(control, network)
-    processors, plugs = store.flows.processors(network), store.flows.plugs(network)
+    processors = store.flows.processors(network)
+    plugs = store.flows.plugs(network)
     workers = store.fleet.workers(network=network)
     rows = []
     for record in locks.with_locks(control, store.flows.networks()):

@@ -201,14 +201,17 @@ def _read(
         number, ran_by = resolve_version(control, name)
         every = read("processor", [address_of(*place) for place in ran_by], [BY_VERSION], since)
         return [sample for sample in every if sample.value == number]
-    found, metrics = [], ["ready", "traffic"]
+    found = []
+    metrics = ["ready", "traffic"]
     if kind == "processor":
-        network, working = network_in(Address(name)), _working_processors(control, Address(name))
+        network = network_in(Address(name))
+        working = _working_processors(control, Address(name))
         own = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
         found = read(kind, [address_of(network, processor) for processor in working], own, since)
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
     else:
-        names, metrics = _queues_of(control, kind, name), [*metrics, "in", "out"]
+        names = _queues_of(control, kind, name)
+        metrics = [*metrics, "in", "out"]
     return sorted(found + read("queue", names, metrics, since), key=lambda sample: sample.at)
 
 
@@ -266,8 +269,10 @@ def _rates(
     sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(names))
     for sample in samples:
         if traffic := sample.traffic:
-            at, counts = sample.at.timestamp(), [getattr(traffic, name) for name in names]
-            first, last = steps.place(at - traffic.seconds), steps.place(at)
+            at = sample.at.timestamp()
+            counts = [getattr(traffic, name) for name in names]
+            first = steps.place(at - traffic.seconds)
+            last = steps.place(at)
             for step in range(max(0, int(first)), min(steps.number, ceil(last))):
                 share = (min(last, step + 1) - max(first, step)) / (last - first) / seconds
                 row = sums[step]

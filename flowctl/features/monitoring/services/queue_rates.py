@@ -31,7 +31,8 @@ def measure(control: Control, network: str = "") -> Measured:
 
 def list_rates(control: Control, network: str = "") -> list[QueueRates]:
     """Return the queues of a network, or of all, with their rates."""
-    numbers, rows = measure(control, network), queues.list_queues(control, network)
+    numbers = measure(control, network)
+    rows = queues.list_queues(control, network)
     return with_rates(
         blocked_messages.explain_queues(control, rows, scope(control, network)), numbers
     )

@@ -33,10 +33,14 @@ def charts(
     """
     if kind == "socket":
         socket = sockets.find(control, address)
-        network, name, only = socket.network, socket.processor, socket.name
+        network = socket.network
+        name = socket.processor
+        only = socket.name
     elif kind == "processor":
         processor = processors.find(control, address)
-        network, name, only = processor.network, processor.name, SocketName("")
+        network = processor.network
+        name = processor.name
+        only = SocketName("")
     else:
         return {}
     end = control.clock.now()

@@ -51,7 +51,8 @@ class Status(Struct, frozen=True, kw_only=True):
 def read(control: Control, network: str = "", management: str | None = None) -> Status:
     """Return the summary of a network, or of all; `management` is as for `doctor.examine`."""
     seen = checks.observe(control, network)
-    found, rows = checks.run(seen), seen.queues
+    found = checks.run(seen)
+    rows = seen.queues
     if management is not None and rows is not None:
         found += _dropping_policies(control, management)
     dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))

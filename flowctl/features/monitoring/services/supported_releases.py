@@ -40,7 +40,8 @@ class Release(Struct, frozen=True, kw_only=True):
     def range(self) -> str:
         """Return the supported releases, as text."""
         support = PRODUCTS[self.product]
-        oldest, tested = _format_version(support.oldest), _format_version(support.tested)
+        oldest = _format_version(support.oldest)
+        tested = _format_version(support.tested)
         return f"supported from {oldest}, tested up to {tested}"
 
 

@@ -53,7 +53,8 @@ class TaskMeter:
         return by_urgency([task for task in tasks if not _is_unused_default(task)])
 
     def _tasks(self, control: Control, topology: Topology) -> Iterator[TaskLoad]:
-        now, network = control.clock.now(), topology.network.name
+        now = control.clock.now()
+        network = topology.network.name
         reading = self._cards[network].measure(control, topology)
         readers: dict[str, str] = {socket.queue: socket.name for socket in topology.sockets}
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
@@ -64,7 +65,8 @@ class TaskMeter:
         arrivals = group_by(found, lambda queue: readers[queue])
         concurrency = {item.name: item.spec.concurrency for item in topology.processors}
         for socket in topology.sockets:
-            numbers, recent = reading.overlay.sockets[socket.name], traffic[socket.name]
+            numbers = reading.overlay.sockets[socket.name]
+            recent = traffic[socket.name]
             queued = [found[queue] for queue in arrivals.get(socket.name, ())]
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)

@@ -288,7 +288,8 @@ class _NetworkTree:
 
     def worker(self, found: Worker, *, serving: bool = False) -> TreeItem:
         """Return a worker with its agent; with `serving`, below its agent, with its processor."""
-        agent, serves = self.hosts.agents.get(found.agent), self.processors.get(found.processor)
+        agent = self.hosts.agents.get(found.agent)
+        serves = self.processors.get(found.processor)
         below: tuple[TreeItem, ...] = ()
         if serving and serves is not None:
             below = (self.processor(serves, ()),)

@@ -69,7 +69,8 @@ def grid(number: int, width: int, height: int) -> tuple[int, int]:
     >>> grid(5, 120, 37), grid(1, 200, 48), grid(200, 80, 18)
     ((2, 3), (1, 1), (2, 2))
     """
-    columns, rows = max(1, width // _LEAST[0]), max(1, height // _LEAST[1])
+    columns = max(1, width // _LEAST[0])
+    rows = max(1, height // _LEAST[1])
     fitting = [(n, ceil(number / n)) for n in range(1, min(columns, number) + 1)]
     return min(
         (shape for shape in fitting if shape[1] <= rows),

@@ -91,9 +91,12 @@ _NUMBERS = tuple(column.key for column in COLUMNS if column.right)
 
 def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
     """Return trees as a table with tree lines; `levels` limits their depth."""
-    rows, items, names = [], [], []
+    rows = []
+    items = []
+    names = []
     for branch in walk(list(nodes), lambda node: node.children):
-        node, level = branch.item, branch.depth + 1
+        node = branch.item
+        level = branch.depth + 1
         if levels and level > levels:
             continue
         name, *rest = _cells(node)
@@ -168,8 +171,10 @@ def _leaves(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...
     for node in nodes:
         key = f"{path}{node.kind} {node.name}/"
         known = with_current("processor", node.document)
-        cells, document = _cells(node), {**known, "kind": node.kind, "name": node.name}
-        tones, text = _tones(document), "\n".join((*cells, node.name))
+        cells = _cells(node)
+        document = {**known, "kind": node.kind, "name": node.name}
+        tones = _tones(document)
+        text = "\n".join((*cells, node.name))
         indent = "  " * (level - 1)
         shut, opened = (
             Row(key, node.name, node.network, (f"{indent}{sign}{cells[0]}", *cells[1:]), tones,

@@ -29,7 +29,8 @@ class AlertNotifier:
         self._known: frozenset[str] | None = None
         self._next = self._next_check = 0.0
         self._problems: int | None = None
-        self._network, self._is_reading = "", False
+        self._network = ""
+        self._is_reading = False
         self.count = 0
 
     def problems(self) -> int | None:
@@ -47,18 +48,24 @@ class AlertNotifier:
         if now >= self._next and not self._is_reading:
             if not self._next or self._problems is None:
                 self._next_check = 0.0
-            self._next, self._is_reading, self._network = now + PERIOD, True, screen.network
+            self._next = now + PERIOD
+            self._is_reading = True
+            self._network = screen.network
             network = None if screen.view.word == "overview" else screen.network
             screen.threads.submit(partial(self._look, network), self._fail)
 
     def forget(self) -> None:
         """Discard what was read of the former cluster."""
-        self._known, self._next, self.count, self._problems = None, 0.0, 0, None
+        self._known = None
+        self._next = 0.0
+        self.count = 0
+        self._problems = None
         self._is_reading, self._screen.cockpit.denied = False, frozenset()
 
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
-        active, began = alerts.list_alerts(control), control.clock.monotonic()
+        active = alerts.list_alerts(control)
+        began = control.clock.monotonic()
         is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
         self._screen.call_later(self._take, active, denied_actions(control))
         if network is not None and is_due:
@@ -70,7 +77,8 @@ class AlertNotifier:
         self._is_reading = False
 
     def _fail(self, _error: FlowError) -> None:
-        self._is_reading, self._problems = False, None
+        self._is_reading = False
+        self._problems = None
 
     def _take(self, found: Sequence[Alert], denied: frozenset[str]) -> None:
         """Report alerts that are new since the last read; the first read reports none."""

@@ -43,7 +43,9 @@ class ChartGrid(Dashboard):
         self.visible_count = 1
         self._columns = 1
         self._set_minutes(minutes)
-        self._cells, self._sheets, self._others = list[Tile](), list[Sheet](), others
+        self._cells = list[Tile]()
+        self._sheets = list[Sheet]()
+        self._others = others
         self._add_cells(1)
 
     def _add_cells(self, total: int) -> None:
@@ -59,11 +61,13 @@ class ChartGrid(Dashboard):
         self._add_cells(min(len(self.charts), self.visible_count))
 
     def _set_minutes(self, minutes: float) -> None:
-        self.minutes, self.period = minutes, 5.0 if minutes <= 60 else 30.0
+        self.minutes = minutes
+        self.period = 5.0 if minutes <= 60 else 30.0
 
     def show_charts(self, charts: Sequence[stats.Titled]) -> None:
         """Show these charts; only those that changed are drawn again."""
-        before, self.charts = self.charts, charts
+        before = self.charts
+        self.charts = charts
         self.select(self.cursor)
         for number, sheet in enumerate(self._sheets, self.first):
             if not charts or before[number : number + 1] != charts[number : number + 1]:
@@ -79,8 +83,10 @@ class ChartGrid(Dashboard):
         """Scroll to the selected chart, and fill the area with those around it."""
         number = max(1, len(self.charts))
         self._columns, height = stats.grid(number, area.width, area.height)
-        width, before = self._columns, (self.first, self.visible_count)
-        height, row = max(1, min(height, _MOST // width)), self.cursor // width
+        width = self._columns
+        before = (self.first, self.visible_count)
+        height = max(1, min(height, _MOST // width))
+        row = self.cursor // width
         top = min(
             max(self.first // width, row - height + 1), row, (number - 1) // width - height + 1
         )
@@ -97,7 +103,8 @@ class ChartGrid(Dashboard):
         if (more := number - self.first - left) and left <= len(self._cells):
             self._cells[left - 1].note = [Span(f"↓ {more} more", Tone.NOTE)]
         if not self.charts:
-            self._cells[0].title, self._cells[0].note = [Span("charts")], ()
+            self._cells[0].title = [Span("charts")]
+            self._cells[0].note = ()
         if self.first != before[0] or self.visible_count > before[1]:
             self.call_later(self.scrolled)
         return dict(zip(self._cells, places, strict=False))
@@ -183,7 +190,8 @@ class ChartGrid(Dashboard):
             return [*map(option, found if not typed or typed in known else [*found, typed])]
 
         chooser = Chooser(f"Pin the chart to a page of {network}", options)
-        chooser.foot, chooser.most = "type a name for a new page   Enter pin   Esc close", 6
+        chooser.foot = "type a name for a new page   Enter pin   Esc close"
+        chooser.most = 6
         self.main_screen.open_panel(chooser)
 
     def change_page(

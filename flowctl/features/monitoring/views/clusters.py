@@ -32,7 +32,8 @@ class Clusters(ListView):
 
         def __init__(self, cluster: str, reading: FeedReading) -> None:
             super().__init__()
-            self.cluster, self.reading = cluster, reading
+            self.cluster = cluster
+            self.reading = reading
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -72,7 +73,8 @@ class Clusters(ListView):
 
     def on_clusters_overview_read(self, event: OverviewRead) -> None:
         """Show a new reading; the last known values stay if a cluster is lost."""
-        before, now = self._readings[event.cluster], event.reading
+        before = self._readings[event.cluster]
+        now = event.reading
         kept = now if now.value is not None else FeedReading(before.value, before.at, now.error)
         self._readings[event.cluster] = kept
         self._draw()

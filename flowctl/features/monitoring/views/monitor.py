@@ -68,7 +68,8 @@ class Monitor(ChartGrid):
         self._strip = Sheet(self._page_names)
         self._names = Tile("pages", self._strip)
         super().__init__(place, stats.SPANS[0], self._names)
-        self._page, self._metric = _ALL, _OF_PROCESSORS[0]
+        self._page = _ALL
+        self._metric = _OF_PROCESSORS[0]
         self._found = _Reading("", {_ALL: ()}, {})
         self._sought = place.filter or (place.about.name if place.about else "")
         """The processor to select when the data arrives."""
@@ -90,7 +91,8 @@ class Monitor(ChartGrid):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the present page; if it is gone, the one in its place, which may be itself with a new name."""
-        before, self._found = self._found, value
+        before = self._found
+        self._found = value
         if self._page not in value.pages:
             is_renamed = len(before.pages) == len(value.pages)
             self._turn_to([*value.pages][[*before.pages].index(self._page)] if is_renamed else _ALL)
@@ -107,7 +109,9 @@ class Monitor(ChartGrid):
         self._strip.draw()
 
     def _turn_to(self, page: str) -> None:
-        self._page, self.cursor, self.first = page, 0, 0
+        self._page = page
+        self.cursor = 0
+        self.first = 0
         self.read_again()
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
@@ -162,12 +166,14 @@ class Monitor(ChartGrid):
         """Return the object of the selected chart."""
         if self.cursor >= len(self._pins):
             return self.place.about
-        pin, network = self._pins[self.cursor], self._found.network
+        pin = self._pins[self.cursor]
+        network = self._found.network
         return Target(pin.kind, pin.name or network, network if pin.name else "")
 
     def command(self) -> str:
         """Return the same as a command."""
-        network, page = self._found.network, self._page
+        network = self._found.network
+        page = self._page
         address = f"network/{network}" if page == _ALL else f"page/{network}/{page}"
         return line("flowctl", "top", address, "--since", f"{self.minutes:g}m") if network else ""
 
@@ -230,7 +236,8 @@ class Monitor(ChartGrid):
             self.main_screen.open_prompt(Question(f"rename page {self._page} to: ", done))
 
     def _change(self, verb: str, service: Any, **more: object) -> None:
-        network, page = self._found.network, self._page
+        network = self._found.network
+        page = self._page
         self.change_page(verb, network, page, partial(service, network=network, page=page, **more))
 
 

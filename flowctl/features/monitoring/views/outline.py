@@ -23,7 +23,8 @@ class Outline(Scrollable):
         self, content: Callable[[int], Sequence[Item]], below: Callable[[int, int], Sequence[Line]]
     ) -> None:
         super().__init__()
-        self._content, self._below = content, below
+        self._content = content
+        self._below = below
         self.links: list[Item] = []
         self._rows: list[tuple[Item, Line]] = []
         self._width = 0
@@ -58,11 +59,13 @@ class Outline(Scrollable):
         """Show the present items; keep the cursor on the same one."""
         width = self._width = self.size.width or _HIDDEN
         items = self._content(width)
-        before, here = [item.key for item in self.links], self.item.key if self.item else ""
+        before = [item.key for item in self.links]
+        here = self.item.key if self.item else ""
         self.links = [item for item in items if item.leads]
         after = [item.key for item in self.links]
         if self.remembered in after:
-            self.at, self.remembered = after.index(self.remembered), ""
+            self.at = after.index(self.remembered)
+            self.remembered = ""
         else:
             self.at = follow(before, here, after)
         self._rows = [(item, row) for item in items for row in _wrapped(item.line, width)]
@@ -92,7 +95,8 @@ class Outline(Scrollable):
 
     def move(self, step: int) -> None:
         """Move the cursor by `step` links."""
-        self.at, self.remembered = self.at + step, ""
+        self.at = self.at + step
+        self.remembered = ""
         self.draw()
         self.post_message(self.Moved())
 

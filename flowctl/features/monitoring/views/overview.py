@@ -84,7 +84,8 @@ class OverviewView(Dashboard):
         return lambda control: overview.read(control, network)
 
     def _read_charts(self) -> Read:
-        network, host = self.main_screen.network, self._host
+        network = self.main_screen.network
+        host = self._host
 
         def read(control: Control) -> dict[str, Chart]:
             found = metrics.charts(control, "network" if network else "cluster", network)
@@ -94,7 +95,8 @@ class OverviewView(Dashboard):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the panels."""
-        before, self._shown = self._shown, (replace(value, at=None, leader=None), stale)
+        before = self._shown
+        self._shown = (replace(value, at=None, leader=None), stale)
         self.pace(has_changed=before != self._shown, at_rest=2 * type(self).period)
         if before != self._shown:
             self._draw()
@@ -114,7 +116,8 @@ class OverviewView(Dashboard):
     def _poll(self, ticks: int = 0) -> None:
         """Read the charts, with that of the selected host; without a scheduler, no samples are added."""
         seen: Overview = self.reading.value
-        item, agents = self.outlines["hosts"].item, seen.agents if self._shows_hosts else ()
+        item = self.outlines["hosts"].item
+        agents = seen.agents if self._shows_hosts else ()
         host = item.name if item else next((agent.name for agent in agents), "")
         if host != self._host:
             self._host = host
@@ -137,7 +140,8 @@ class OverviewView(Dashboard):
         *tops, rest = rows(area, *sizes, 1.0)
         names = [name for name in _GRID if name != "hosts" or self._shows_hosts]
         if rest.height < 3:
-            tops, parts = [area] * len(upper), [area] * len(names)
+            tops = [area] * len(upper)
+            parts = [area] * len(names)
         elif rest.width < _LEAST_GRID[0] or rest.height < _LEAST_GRID[1]:
             parts = [rest] * len(names)
         else:
@@ -180,7 +184,8 @@ class OverviewView(Dashboard):
         return centered(f"no data yet; {why}", width, height) if self._charts.is_known else []
 
     def _entitle(self, seen: Overview) -> None:
-        failures, notices = seen.failures, len(seen.findings) - seen.failures
+        failures = seen.failures
+        notices = len(seen.findings) - seen.failures
         state = plural(failures, "problem") if failures else "no problems"
         problems = self.tile("problems")
         problems.title = [Span(state, Tone.BAD if failures else Tone.GOOD)]
@@ -253,7 +258,8 @@ class OverviewView(Dashboard):
 
     def _links_from_cursor(self, step: int) -> tuple[list[Any], list[Any]]:
         """Return the links after the cursor in a direction, and those up to it."""
-        order, links = [*self.places], self._links()[::step]
+        order = [*self.places]
+        links = self._links()[::step]
         here = order.index(self.focused_tile) * step, self.outline.at * step
         passed = sum((order.index(tile) * step, n * step) <= here for tile, n, _ in links)
         return links[passed:], links[:passed]
@@ -298,7 +304,9 @@ class OverviewView(Dashboard):
 
     def do_enter(self) -> None:
         """Open the cause of a problem, or else the object or the view of the line."""
-        item, screen, name = self.outline.item, self.main_screen, self.focused_tile.name
+        item = self.outline.item
+        screen = self.main_screen
+        name = self.focused_tile.name
         view = item.view if item else "calls" if name == "throughput" else ""
         if screen.stage or not (view or (item and item.processor)):
             super().do_enter()

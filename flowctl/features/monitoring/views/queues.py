@@ -27,7 +27,8 @@ class Queues(ListView):
 
     def heading(self) -> list[Span]:
         """Show the number of queues, and why values are missing."""
-        found, why = super().heading(), self.grid.board.footer
+        found = super().heading()
+        why = self.grid.board.footer
         return [*found, Span(f"  {why}", Tone.BAD)] if why else found
 
 

@@ -59,7 +59,9 @@ class Stats(chart_grid.ChartGrid):
 
     def reader(self) -> Read:
         """Read its charts."""
-        about, minutes, network = self.about, self.minutes, self.main_screen.network
+        about = self.about
+        minutes = self.minutes
+        network = self.main_screen.network
         return lambda control: _read(control, about, minutes, network)
 
     def show(self, value: Any, *, stale: bool) -> None:
@@ -68,7 +70,8 @@ class Stats(chart_grid.ChartGrid):
 
     def command(self) -> str:
         """Return the same as a command."""
-        about, since = self.about, f"{self.minutes:g}m"
+        about = self.about
+        since = f"{self.minutes:g}m"
         return line("flowctl", "top", f"{about.kind}/{about.address}", "--since", since)
 
     def do_pin(self) -> None:

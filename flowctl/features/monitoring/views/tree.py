@@ -90,7 +90,8 @@ class Tree(ListView):
 
     def grow(self) -> Grow:
         """Return the function that reads the trees."""
-        about, network = self.place.about, self.main_screen.network
+        about = self.place.about
+        network = self.main_screen.network
         if about is None:
             return lambda control: trees.network_tree(control, network)
         return lambda control: trees.of(control, about.kind, about.address)
@@ -125,7 +126,8 @@ class Tree(ListView):
 
     def heading(self) -> list[Span]:
         """Show the object, the number of rows and the filters."""
-        grid, about = self.grid, self.place.about
+        grid = self.grid
+        about = self.place.about
         total = len(grid.board.rows)
         found = [
             Span(f"{self.title} {about.kind} {about.address}" if about else self.word, Tone.STRONG)
@@ -197,7 +199,8 @@ class Tree(ListView):
     def do_level(self, step: int) -> None:
         """Expand or collapse a whole level."""
         levels = self.grid.folds.levels + step
-        self.grid.levels, self.grid.notices = max(1, min(levels, self.grid.forest.deepest)), {}
+        self.grid.levels = max(1, min(levels, self.grid.forest.deepest))
+        self.grid.notices = {}
         self.grid.apply_filter()
         self.main_screen.repaint_bars()
 

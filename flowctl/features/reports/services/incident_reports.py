@@ -83,7 +83,9 @@ class _Report:
         request: ReportRequest,
         folder: Path,
     ) -> None:
-        self._control, self._archive, self._request = control, archive, request
+        self._control = control
+        self._archive = archive
+        self._request = request
         self._folder = folder
         """Contains the copy of the database."""
         self._missing: list[str] = []
@@ -275,7 +277,8 @@ def _inputs_of_failures(tables: Iterable[TableExcerpt]) -> Iterator[str]:
     """Yield the inputs of failed calls: error messages may quote them."""
     for table in tables:
         if table.table == "call":
-            status, given = table.columns.index("status"), table.columns.index("input")
+            status = table.columns.index("status")
+            given = table.columns.index("input")
             yield from (row[given] for row in table.rows if row[status] == "failed")
 
 

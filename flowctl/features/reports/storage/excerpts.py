@@ -34,7 +34,8 @@ class TableExcerpt(NamedTuple):
 
 def lines(tables: Iterable[TableExcerpt]) -> Iterator[bytes]:
     """Yield tables as lines of a dump, which `flowctl db load` reads."""
-    encode, count = msgspec.json.encode, 0
+    encode = msgspec.json.encode
+    count = 0
     yield encode(Header(dump=FORMAT, schema=required_version())) + b"\n"
     for table in tables:
         yield encode(TableHeader(table=table.table, columns=table.columns)) + b"\n"
