@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Conflict, InvalidInput, Refused
-from flowctl.features.monitoring.jobs import call_counter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.evidence import evidence_of
@@ -22,6 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, withdrawn_code
+from flowctl.services.records import commit_events
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
 from tests import stores
@@ -88,8 +88,8 @@ def failing(kind: str = "ValueError") -> dict[str, Any]:
 def test_each_call_counts_once_until_the_canary_is_withdrawn(
     release: Release, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(call_counter, "PAGE", 1)
-    monkeypatch.setattr(call_counter, "LONGEST", 0.0)
+    monkeypatch.setattr(commit_events, "PAGE", 1)
+    monkeypatch.setattr(commit_events, "LONGEST", 0.0)
     release.record(30, **failing("interrupted"))
     release.record(30, **failing("expired"), duration=0.0)
     release.record(5, **failing())

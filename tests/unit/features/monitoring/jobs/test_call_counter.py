@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.features.monitoring.jobs import call_counter
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
 from flowctl.model.calls.call_events import Attempt, Mark
@@ -20,6 +19,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.charts import bucket_of
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
+from flowctl.services.records import commit_events
 from flowctl.state.records.events import Events
 from tests.stores import call, finished_commit
 
@@ -84,7 +84,7 @@ def test_a_new_leader_continues_the_totals(
     lead: Callable[[str], CallCounter],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(call_counter, "PAGE", 2)
+    monkeypatch.setattr(commit_events, "PAGE", 2)
     declare(parse={}, store={})
     control.store.traffic.recorder.commit([finished_commit("before the first leader")])
     first = lead("first")
