@@ -158,6 +158,10 @@ class Broker(Protocol):
         """
         ...
 
+    def set_max_length(self, queue: str, max_length: int) -> None:
+        """Change the limit of a queue in place if the broker can do that; `declare` shows the result."""
+        ...
+
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is confirmed; confirms are pipelined.
 

@@ -158,6 +158,11 @@ class PriorityBroker:
             ]
         )
 
+    def set_max_length(self, queue: str, max_length: int) -> None:
+        """Change the limit of each part."""
+        for part in self._all_parts([queue]):
+            self.physical.set_max_length(part, max_length)
+
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Return the sums of the parts."""
         parts = self._read(queues)

@@ -12,6 +12,7 @@ processor has no workers, it has no consumers and nothing arrives.
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Iterable
 
 from flowctl.broker.base import Broker, Depth, QueueSpec
@@ -24,7 +25,20 @@ ASIDE = ".moving"
 _ROUNDS = 10
 
 
-def replace_queue(broker: Broker, spec: QueueSpec, *, atomic: bool) -> None:
+class PublishLocks:
+    """Held by the threads of the scheduler that keep retrying full queues, while they publish.
+
+    RabbitMQ would confirm a message that arrives just before its queue is deleted.
+    """
+
+    def __init__(self) -> None:
+        self.outbox = threading.Lock()
+        self.timers = threading.Lock()
+
+
+def replace_queue(
+    broker: Broker, spec: QueueSpec, *, atomic: bool, locks: PublishLocks | None = None
+) -> None:
     """Replace the existing queue by one with these arguments.
 
     In any case its messages are in the temporary queue afterwards: see `restore_messages`.
@@ -35,13 +49,16 @@ def replace_queue(broker: Broker, spec: QueueSpec, *, atomic: bool) -> None:
     if not atomic and _depth(broker, spec.name).consumers:
         raise in_use(spec.name)
     broker.declare([QueueSpec(name=spec.name + ASIDE)])
-    for _ in range(_ROUNDS):
-        moved = broker.move(spec.name, spec.name + ASIDE)
-        # Without an atomic delete, a queue counts as quiet after a round without arrivals.
-        if not atomic and (moved or _depth(broker, spec.name).consumers):
-            continue
-        if broker.delete(spec.name, if_empty=True) and _is_declared(broker, spec):
-            return
+    broker.move(spec.name, spec.name + ASIDE)  # without the locks, as it may take long
+    locks = locks or PublishLocks()
+    with locks.outbox, locks.timers:
+        for _ in range(_ROUNDS):
+            moved = broker.move(spec.name, spec.name + ASIDE)
+            # Without an atomic delete, a queue counts as quiet after a round without arrivals.
+            if not atomic and (moved or _depth(broker, spec.name).consumers):
+                continue
+            if broker.delete(spec.name, if_empty=True) and _is_declared(broker, spec):
+                return
     raise in_use(spec.name)
 
 

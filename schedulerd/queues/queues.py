@@ -16,7 +16,10 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from flowctl.services.leader.quiet_queues import QuietQueues, Turns
 from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import outdated_queues
+from flowctl.services.queues.outdated_queues import OUTDATED, REPLACED
 from schedulerd.queues.queue_replacement import (
+    PublishLocks,
     in_use,
     replace_queue,
     restore_messages,
@@ -26,7 +29,7 @@ from schedulerd.queues.queue_replacement import (
 log = logging.getLogger(__name__)
 
 SOON, LONGEST = 1.0, 5.0
-"""Seconds between runs: while messages are in a temporary queue or arrive under former names, and else."""
+"""Seconds between runs: while a queue is being replaced or messages arrive under former names, and else."""
 RETRY_DELAY = 30.0
 """Seconds until the next attempt to replace a queue."""
 
@@ -44,12 +47,16 @@ class QueueSync:
         self._control = control
         self._flow_cache = flow_cache
         self._every = every
+        self.locks = PublishLocks()
         self._quiet, self._turns = quiet or QuietQueues(), Turns()
         self._declared: dict[str, QueueSpec] = {}
         self._priorities: Mapping[str, tuple[str, ...]] = {}
         self._revision = -1
         self._full_at = float("-inf")
-        self._stuck: dict[QueueSpec, tuple[float, QueueMismatch]] = {}
+        self._stuck: dict[QueueSpec, float] = {}
+        """The queues that exist with other arguments, and the time of the next attempt."""
+        self._may_have_outdated = True
+        """Whether events may show a queue as outdated; an earlier leader may have written them."""
         self._aside: set[str] | None = None
         self._was_renamed = self._has_late = False
         self._is_new = True
@@ -87,11 +94,15 @@ class QueueSync:
         self._priorities = model.priorities
         self._finish_moves(desired)
         self._retry(model, desired, now)
+        self._correct_events()
+        if self._stuck:
+            raise in_use(next(iter(self._stuck)).name)
         return len(fresh)
 
     def rest(self) -> float:
         """Return the seconds until the next `run` if nothing changes."""
-        return SOON if self._aside or self._has_late else min(self._every, LONGEST)
+        is_busy = self._aside or self._has_late or self._stuck
+        return SOON if is_busy else min(self._every, LONGEST)
 
     def _declare(self, specs: Sequence[QueueSpec], now: float) -> None:
         if not specs:
@@ -101,6 +112,9 @@ class QueueSync:
         except (QueueMismatch, ForeignQueue):
             for spec in specs:
                 self._declare_one(spec, now)
+        else:
+            for spec in specs:  # a user may have deleted the old queue
+                self._stuck.pop(spec, None)
 
     def _declare_one(self, spec: QueueSpec, now: float) -> None:
         try:
@@ -109,28 +123,48 @@ class QueueSync:
             log.warning("%s", error.message)  # the workers of its processor report it, too
         except QueueMismatch as error:
             if spec not in self._stuck:
-                self._stuck[spec] = (now, in_use(spec.name))
-                self._record(spec, "outdated", error.message)
+                self._stuck[spec] = now
+                self._may_have_outdated = True
+                self._record(spec.name, OUTDATED, error.message)
+        else:
+            self._stuck.pop(spec, None)
 
     def _retry(self, model: CachedFlows, desired: Mapping[str, QueueSpec], now: float) -> None:
         """Replace queues that exist with other arguments, each one periodically."""
         self._stuck = {
-            spec: stuck for spec, stuck in self._stuck.items() if desired.get(spec.name) == spec
+            spec: due for spec, due in self._stuck.items() if desired.get(spec.name) == spec
         }
-        for spec, (due, _) in list(self._stuck.items()):
+        for spec, due in list(self._stuck.items()):
             if due > now or self._is_held(model, spec.name):
                 continue
             try:
-                replace_queue(self._control.broker, spec, atomic=self._atomic)
-                self._record(spec, "replaced", "it has its new arguments")
+                self._change(spec)
                 del self._stuck[spec]
-            except QueueMismatch as error:
-                self._stuck[spec] = (now + RETRY_DELAY, error)
-            finally:
-                self._aside = (self._aside or set()) | {spec.name}
+            except QueueMismatch:
+                self._stuck[spec] = now + RETRY_DELAY
         self._finish_moves(desired)
-        if self._stuck:
-            raise next(iter(self._stuck.values()))[1]
+
+    def _change(self, spec: QueueSpec) -> None:
+        """Give a queue its arguments, in place if possible; raises QueueMismatch if it is in use."""
+        broker = self._control.broker
+        broker.set_max_length(spec.name, spec.max_length)
+        try:
+            broker.declare([spec])
+        except QueueMismatch:
+            self._aside = (self._aside or set()) | {spec.name}
+            replace_queue(broker, spec, atomic=self._atomic, locks=self.locks)
+
+    def _correct_events(self) -> None:
+        """Let the events show exactly the queues that are outdated; old events expire."""
+        if not self._may_have_outdated:
+            return
+        recorded = outdated_queues.names(self._control)
+        outdated = {spec.name for spec in self._stuck}
+        for queue in sorted(recorded - outdated):
+            self._record(queue, REPLACED, "it has the desired arguments")
+        for queue in sorted(outdated - recorded):
+            self._record(queue, OUTDATED, in_use(queue).message)
+        self._may_have_outdated = bool(outdated)
 
     def _finish_moves(self, desired: Mapping[str, QueueSpec]) -> None:
         """Move messages back from temporary queues, including those of earlier leaders."""
@@ -140,11 +174,11 @@ class QueueSync:
             if restore_messages(self._control.broker, name):
                 self._aside.discard(name)
 
-    def _record(self, spec: QueueSpec, action: str, note: str) -> None:
-        log.info("queue %s %s: %s", spec.name, action, note)
+    def _record(self, queue: str, action: str, note: str) -> None:
+        log.info("queue %s %s: %s", queue, action, note)
         event = Event(
-            id=0, at=self._control.clock.now(), kind="queue", object=spec.name, action=action,
-            note=note, network=network_of(QueueName(spec.name)),
+            id=0, at=self._control.clock.now(), kind="queue", object=queue, action=action,
+            note=note, network=network_of(QueueName(queue)),
         )  # fmt: skip
         self._control.store.events.add([event])
 
@@ -153,7 +187,11 @@ class QueueSync:
         return self._control.settings.broker.startswith("embedded:")
 
     def _is_held(self, model: CachedFlows, queue: str) -> bool:
-        """Return whether a worker that no longer consumes a queue may still hold its messages."""
+        """Return whether a worker may still hold messages of a queue, or keeps offering it some."""
         if self._atomic or queue not in model.consumers:
             return False
-        return bool(self._control.store.fleet.workers(*model.consumers[queue]))
+        fleet = self._control.store.fleet
+        if fleet.workers(*model.consumers[queue]):
+            return True
+        reports = filter(None, (worker.call_report for worker in fleet.workers()))
+        return any(wait.queue == queue for report in reports for wait in report.queue_waits)

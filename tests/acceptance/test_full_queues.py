@@ -1,4 +1,4 @@
-"""A full queue stops only the tasks that send to it."""
+"""A full queue stops only the tasks that send to it, and its limit can be changed."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 
 from flowctl import Flow
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 
 CODE = """
@@ -33,6 +35,10 @@ def batched(calls: list[Context], paths: list[str]) -> None:
 @app.task(priority="high")
 def urgent(path: str) -> None:
     for _ in range(5): price.send(path)
+
+@app.task(limit={"concurrency": 2})
+def limited(path: str) -> None:
+    for _ in range(100): price.send(path)
 
 @app.task
 def mail(n: int) -> int: return n
@@ -80,3 +86,40 @@ def test_other_tasks_continue_and_every_output_arrives_once(
     for queue in (sender, "price"):
         cluster.flowctl("wait", "queue", f"tasks.{queue}", "--for", "empty", "--timeout", "60s")
     assert ledger.stat().st_size == 5 * ORDERS
+
+
+def test_a_sender_with_a_limit_stops_until_max_length_is_raised(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    ledger = tmp_path / "ledger"
+    ledger.touch()
+    senders = 25
+    cluster.flowctl("pause", "tasks.price", "--wait")
+    for _ in range(senders):
+        flow.tasks.limited.send(str(ledger))
+    with cluster.control() as control:
+
+        def has_waited() -> bool:
+            reports = [worker.call_report for worker in control.store.fleet.workers("narrow")]
+            return any(report and report.queue_waits for report in reports)
+
+        def count_ended() -> int:
+            ended = CallFilter(socket="tasks.limited", status=(CallStatus.FINISHED,))
+            return control.store.traffic.calls.count(ended)
+
+        until(has_waited, "outputs have waited for some seconds")
+        assert count_ended() < senders
+        (tmp_path / "narrow.py").write_text(CODE.replace('length": 10', 'length": 5000'))
+        with chdir(tmp_path):
+            applied = cluster.invoke("apply", "narrow:app", "-y")
+        assert ("keeps its former" in applied.stdout + applied.stderr) == control.settings.shared
+        if control.settings.shared:
+            until(lambda: "keeps its former" in cluster.invoke("status").stdout, "it is reported")
+            cluster.flowctl("stop", "narrow/tasks", "--wait")
+            until(lambda: "former" not in cluster.invoke("status").stdout, "it is replaced")
+            cluster.flowctl("start", "narrow/tasks")
+        until(lambda: count_ended() == senders, "the queue has room for all")
+    cluster.flowctl("resume", "tasks.price")
+    cluster.flowctl("wait", "queue", "tasks.price", "--for", "empty", "--timeout", "60s")
+    until(lambda: ledger.stat().st_size >= 100 * senders, "all items are priced")
+    assert ledger.stat().st_size == 100 * senders

@@ -246,7 +246,9 @@ class Committer:
         if now < self._held.due:
             return
         try:
-            superseded = self._held.feed(is_storing=self._queue.has_jobs(self._hold))
+            superseded = self._held.feed(
+                self._outputs.saturated_sockets(), is_storing=self._queue.has_jobs(self._hold)
+            )
         except FlowError as error:
             self._held.due = now + _FEED_PAUSE
             self._set_error(str(error))

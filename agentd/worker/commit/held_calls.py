@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from math import inf
 
 from agentd.worker.call.active_call import ActiveCall
@@ -58,6 +58,7 @@ class HeldCallFeed:
         """Those with partitions, and those that still have calls from a removed limit."""
         self._former: set[str] = set()
         """The sockets that are paused, and those that it had before; calls may have been stored and taken under a former name."""
+        self._saturated: Collection[str] = ()
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
         self._has_returns = False
@@ -124,8 +125,12 @@ class HeldCallFeed:
             self._control.store.traffic.partitions.end(places)
             self.forget(places)
 
-    def feed(self, *, is_storing: bool) -> list[Message]:
-        """Do what is due; return the messages of calls that were superseded."""
+    def feed(self, saturated: Collection[str], *, is_storing: bool) -> list[Message]:
+        """Do what is due; return the messages of calls that were superseded.
+
+        No calls are taken for the sockets `saturated`, whose outputs wait for a queue.
+        """
+        self._saturated = saturated
         demand, now = self._demand, self._control.clock.monotonic()
         if demand.assignment is not self._assignment and demand.assignment:
             self._assign(demand.assignment)
@@ -233,7 +238,8 @@ class HeldCallFeed:
         lanes: dict[str, list[str]] = {}
         for socket in self._sockets:
             name = socket_of(QueueName(socket))
-            lanes.setdefault(name if name in demand.windows else "", []).append(socket)
+            if name not in self._saturated:
+                lanes.setdefault(name if name in demand.windows else "", []).append(socket)
         held: Counter[str] = Counter(place.socket for place in self._taken.values())
         rooms = [
             (sockets, demand.windows.get(lane, demand.window) - sum(held[name] for name in sockets))

@@ -30,6 +30,8 @@ LATE = 1.0
 """Seconds after which outputs count as late; the scheduler resends old ones unless their call is leased."""
 MAX_RETRY_BATCH = 256
 """Maximum messages in one attempt at a queue that was full."""
+MAX_WAITING = 1024
+"""Waiting messages of a socket from which its held calls are not taken; no prefetch limits these."""
 _ROUTED_BY = 4
 """Attempts after which a missing queue counts as deleted."""
 
@@ -158,6 +160,12 @@ class Outputs:
         """Return the full queues that outputs wait for."""
         with self._lock:
             return self._list_waits()
+
+    def saturated_sockets(self) -> set[str]:
+        """Return the sockets of which `MAX_WAITING` messages wait for one queue."""
+        with self._lock:
+            senders = (item for line in self._lines.values() for item in line.sockets.items())
+            return {socket for socket, count in senders if count >= MAX_WAITING}
 
     def _list_waits(self) -> list[QueueWait]:
         return [

@@ -88,6 +88,10 @@ class EmbeddedBroker:
         self._writer.call(lambda tx: acts.declare(tx, specs))
         self._delivery.consumers.specs |= {spec.name: spec for spec in specs}
 
+    def set_max_length(self, queue: str, max_length: int) -> None:
+        """Change the limit of a queue, which keeps all its messages."""
+        self._writer.call(lambda tx: acts.set_max_length(tx, queue, max_length))
+
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
         """Publish and wait until every message is on the disk."""
         posted, refused = encode_all(messages, _new_message)

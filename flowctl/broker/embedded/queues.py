@@ -52,6 +52,12 @@ def declare_missing(tx: Transaction, specs: Iterable[QueueSpec]) -> None:
             make_queue(tx, spec)
 
 
+def set_max_length(tx: Transaction, name: str, max_length: int) -> None:
+    """Change the limit of a queue, if that exists."""
+    tx.execute("UPDATE queue SET max_length = ? WHERE name = ?", (max_length, name))
+    tx.forget()
+
+
 def purge(tx: Transaction, name: str) -> int:
     """Remove up to `CHUNK` ready messages of a queue and return their number."""
     return discard(tx, _choose(tx, tx.find(name).id, None, CHUNK))

@@ -115,6 +115,9 @@ class RabbitBroker:
             raise
         self._topology.specs |= known
 
+    def set_max_length(self, queue: str, max_length: int) -> None:
+        """Do nothing: the arguments of a queue are fixed when it is created."""
+
     def publish(self, messages: Sequence[Outgoing], *, timeout: float = PUBLISH) -> None:
         """Publish and wait until every message is confirmed; confirms are pipelined."""
         self._submit(messages, timeout).result()

@@ -14,6 +14,7 @@ from flowctl.model.addresses import (
     address_of,
     dead_queue,
     named_queue,
+    place_of,
     processor_of,
     queue_of,
     socket_name,
@@ -29,7 +30,7 @@ from flowctl.planning import socket_state
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog, needed_steps
+from flowctl.services.queues import backlog, needed_steps, outdated_queues
 from flowctl.text.formatting import plural
 
 
@@ -50,6 +51,7 @@ def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each changed rule that cannot carry its waiting work over."""
     yield from _join_warnings(control, changes)
     yield from _pause_warnings(control, changes)
+    yield from _queue_limit_warnings(control, changes)
     with suppress(BrokerUnavailable):
         yield from _priority_warnings(control, changes)
 
@@ -90,6 +92,26 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
             yield f"{name} is paused, and its pause ends with it: the added sockets will run their calls"
         else:
             yield f"{name} is paused, and its pause ends with it: if it is added again, its calls will run"
+
+
+def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each queue of RabbitMQ whose `max_length` or `ttl` changes."""
+    if control.settings.broker.startswith("embedded:"):
+        return
+    for change in changes.changes:
+        before, after = change.before, change.after
+        if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
+            network, socket = changes.network, SocketName(change.name)
+        elif isinstance(before, PlugSpec) and isinstance(after, PlugSpec):
+            network, socket = place_of(changes.network, after.target)
+        else:
+            continue
+        if (before.queue.max_length, before.queue.ttl) != (after.queue.max_length, after.queue.ttl):
+            remedy = outdated_queues.remedy(network, processor_of(socket))
+            yield (
+                f"the queue of {change.name} keeps its former `max_length` or `ttl`"
+                f" while it is in use; {remedy}"
+            )
 
 
 def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:

@@ -32,7 +32,7 @@ from flowctl.planning import findings, rollout_reports, socket_state
 from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
-from flowctl.services.queues import queues
+from flowctl.services.queues import outdated_queues, queues
 from flowctl.services.waits import blocked_messages
 from flowctl.text.formatting import age, duration
 
@@ -171,6 +171,18 @@ def _rollouts(seen: Observation) -> Iterator[Finding]:
 
 def _queues(seen: Observation) -> Iterator[Finding]:
     return filter(None, map(blocked_messages.finding, seen.queues or ()))
+
+
+def _queue_limits(seen: Observation) -> Iterator[Finding]:
+    outdated = outdated_queues.names(seen.control, seen.network) if seen.queues else set()
+    for row in seen.queues or ():
+        if row.name in outdated:
+            yield Finding(
+                "queue limits", Severity.WARNING,
+                f"queue {row.name} keeps its former `max_length` or `ttl`",
+                outdated_queues.remedy(row.network, row.reader),
+                kind="queue", name=row.name, network=row.network, processor=row.reader,
+            )  # fmt: skip
 
 
 def _joins(seen: Observation) -> Iterator[Finding]:
@@ -339,6 +351,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _deployments,
     _rollouts,
     _queues,
+    _queue_limits,
     _calls,
     _joins,
     _webhooks,
