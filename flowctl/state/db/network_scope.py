@@ -75,9 +75,6 @@ def _rows_of_own_networks(declared: Declaration, reader: Reader) -> str:
             return reader.has_network(column)
         case InFullName(column=column):
             return reader.has_prefix(column)
-        case InRecord() if reader.is_sqlite:
-            # SQLite has no statistics, and would prefer the index of networks to those of IDs and runs.
-            return f"likelihood({reader.has_record()}, 0.1)"
         case InRecord():
             return reader.has_record()
         case OfCall():

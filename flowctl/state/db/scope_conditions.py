@@ -52,6 +52,10 @@ class Reader(NamedTuple):
         if lasting_names:
             tests.insert(0, f"network IN ({_quoted(lasting_names)})")
         is_own = " OR ".join(tests) or "1 = 0"
+        if self.is_sqlite:
+            # SQLite has no statistics, and would prefer the index of networks to those of IDs and
+            # runs. It ignores such a hint around an AND.
+            is_own = f"likelihood({is_own}, 0.1)"
         return f"(({is_own}) AND {IS_NOT_OF_DELETED})"
 
 
