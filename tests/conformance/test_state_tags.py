@@ -48,7 +48,7 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
         "a": [given("a", "order", "1"), given("a", "shop", "ch")],
         "b": [from_input("b", "order", "1"), given("b", "shop", "de")],
         "c": [given("c", "user", "1"), from_input("c", "shop", "ch")],
-        "d": [given("d", "order", "1", "mail"), given("d", "shop", "ch", "mail")],
+        "d": [given("d", "order", "1", "post"), given("d", "shop", "ch", "post")],
     }
     for minutes, (run, rows) in enumerate(runs.items()):
         store.tags.add(rows * 2, stores.NOON + timedelta(minutes=minutes))
@@ -58,7 +58,8 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     assert found(store, "order=1", network="shop") == ["b", "a"]
     assert found(store, "order=1", "shop=ch") == ["d", "a"]
     assert found(store, "order=1", "shop=fr") == found(store, "order=01") == []
-    assert found(store.limit_to(["mail"]), "1") == ["d"]
+    assert found(store.limit_to(["post"]), "1") == ["d"]
+    assert found(store.limit_to(["mail"]), "1") == ["c", "b", "a"]  # under its former name
     which = CallFilter(tags=("1", "ch"), network="shop", since=stores.NOON - timedelta(days=1))
     assert {call.id for call in store.traffic.calls.page(which)[0]} == {"a2", "c2", "d2"}
 
@@ -124,6 +125,20 @@ def test_tags_follow_a_renamed_network(store: Store) -> None:
     store.renaming.network("shop", "mall", [])
     assert found(store, "1", network="mall") == ["b", "a"]
     assert "b" not in found(store, "1", network="shop")
+
+
+def test_a_renaming_keeps_the_tags_of_networks_with_one_name_apart(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    store.tags.add([given("first", "order", "1")], store.tags.database.clock.now())
+    record(store, "first", "first")
+    store.renaming.network("shop", "mall", [])
+    store.tags.add([given("late", "order", "1")], store.tags.database.clock.now())
+    stores.apply(store, stores.shop())
+    store.tags.add([given("second", "order", "1")], store.tags.database.clock.now())
+    store.renaming.network("mall", "market", [])
+    store.renaming.network("shop", "mall", [])
+    assert found(store.limit_to(["mall"]), "1") == ["second"]
+    assert found(store.limit_to(["market"]), "1") == ["late", "first"]
 
 
 def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:

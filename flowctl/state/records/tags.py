@@ -33,7 +33,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, expire, select, update, within
 from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, RunTagRow, TimerRow
-from flowctl.state.networks import name_changes
+from flowctl.state.networks import deleted_networks, name_changes
 
 FEW = 500
 """Runs that a query of calls names one by one."""
@@ -172,8 +172,12 @@ def rename_network(database: Database, old: str, new: str) -> None:
     """Move the tags of runs that will be recorded under the new name; others stay with their calls."""
     now = database.clock.now()
     where = [RunTagRow.at > now - _RENAMED_WITHIN, RunTagRow.network == old, _HAS_NO_CALL]
-    # At an earlier time, the name may have meant another network.
-    update(database, RunTagRow, where, network=new, at=now)
+    # Before a network took its name, that name meant another one.
+    if old_taken_at := deleted_networks.name_taken_at(database, old):
+        where.append(RunTagRow.at > old_taken_at)
+    if new_taken_at := deleted_networks.name_taken_at(database, new):
+        update(database, RunTagRow, [*where, RunTagRow.at <= new_taken_at], at=now)
+    update(database, RunTagRow, where, network=new)
 
 
 def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:
