@@ -11,6 +11,7 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.access import Role
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
+from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 
@@ -38,15 +39,19 @@ def count(store: Store) -> None:
 
 @pytest.mark.quick
 def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> None:
+    stores.apply(team.owner, stores.shop())
+    sender, receiver, former = (socket.id for socket in team.owner.flows.sockets("shop"))
     with team.store("metrics_scheduler") as store:
-        store.learned_sends.record({("a", "b"): 1, ("a", "c"): 1}, ())
-        store.learned_sends.record({("a", "b"): 2}, [("a", "c")])
+        store.learned_sends.record({(sender, receiver): 1, (sender, former): 1}, ())
+        store.learned_sends.record(
+            {(sender, receiver): 2, (sender, "unseen"): 2}, [(sender, former)]
+        )
         assert store.learned_sends.senders(["unknown"]) == {}
     with team.store("metrics_viewer") as store:
         database = store.learned_sends.database
-        change = "UPDATE counter SET value = 0 WHERE name = 'sends/a/b'"
+        change = f"UPDATE counter SET value = 0 WHERE name = 'sends/{sender}/{receiver}'"
         database.run(lambda: database.execute(change), Mode.WRITE)
-        assert store.learned_sends.read() == {("a", "b"): 2}
+        assert store.learned_sends.read() == {(sender, receiver): 2}
 
 
 @pytest.mark.quick

@@ -42,7 +42,7 @@ network: {name}
 processors:
   parse:
     source: {{code: "def rows(x): return x"}}
-    sockets: {{rows: rows, spare: rows}}
+    sockets: {{rows: rows, spare: {{task: rows, webhook: true}}}}
     concurrency: 2
   store:
     source: {{code: "def save(x): return x"}}
@@ -158,6 +158,7 @@ USES: dict[str, dict[str, Any]] = {
     "copy processor": {"right": DEVELOP, "argument": "other", "is_locked": False},
     "pause socket": {"right": OPERATE},
     "resume socket": {"right": OPERATE, "prepare": pause_socket},
+    "readdress socket": {"right": DEVELOP},
     "pause network": {"right": OPERATE},
     "resume network": {"right": OPERATE, "prepare": pause},
     "start network": {"right": OPERATE, "prepare": stop},

@@ -50,6 +50,7 @@ class Kind(NamedTuple):
 
 TEXTS = st.sampled_from(["", "a", "1", "null", "YWJj", "2030-01-31", "ü\0", "a/"])
 ZONES = st.sampled_from([None, dt.UTC, dt.timezone(dt.timedelta(hours=-2))])
+MOMENTS = st.datetimes(timezones=ZONES)
 SCALARS = st.sampled_from(
     [
         Kind(type(None), st.none()),
@@ -61,7 +62,7 @@ SCALARS = st.sampled_from(
         Kind(Decimal, st.decimals(allow_nan=False, allow_infinity=False)),
         Kind(UUID, st.uuids()),
         Kind(dt.date, st.dates()),
-        Kind(dt.datetime, st.datetimes(timezones=ZONES)),
+        Kind(dt.datetime, MOMENTS.filter(lambda moment: moment.tzinfo or not moment.fold)),
         Kind(dt.time, st.times(timezones=ZONES)),
         Kind(dt.timedelta, st.timedeltas()),
         Kind(Color, st.sampled_from(Color)),
@@ -140,6 +141,7 @@ def _ambiguous(inner: st.SearchStrategy[Kind]) -> st.SearchStrategy[Kind]:
 UNUSUAL = st.sampled_from(
     [
         Kind(float, st.floats()),
+        Kind(dt.datetime, MOMENTS),  # one without a zone loses its `fold`
         Kind(Path, TEXTS.map(Path)),
         Kind(Any, st.one_of(TEXTS, st.dates(), st.just(1j), st.just({1: 2}))),
     ]

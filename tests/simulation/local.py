@@ -183,4 +183,7 @@ class LocalRuntime:
             # An ended row has the time of the next start of a rate.
             held = database.execute("SELECT count(*) FROM held_call WHERE reason <> 'ended'")
             (found["held_call"],) = held.fetchone()
+            # The fingerprint of the input of a call with a key is a part of its record.
+            entries = database.execute("SELECT count(*) FROM task_entry WHERE id NOT LIKE 'key-%'")
+            (found["task_entry"],) = entries.fetchone()
         return {name: count for name, count in found.items() if count}
