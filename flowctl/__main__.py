@@ -9,7 +9,10 @@ _STARTUP_OBJECTS = 200_000
 
 
 def _defer_first_collection() -> None:
-    """Collect no garbage during the imports, which leave none; that saves a tenth of a short command."""
+    """Collect no garbage during the imports, which leave none.
+
+    That saves a tenth of the time of a short command.
+    """
     thresholds = gc.get_threshold()
 
     def restore(_phase: str, _info: dict[str, int]) -> None:
@@ -28,7 +31,7 @@ def main() -> None:
     try:
         run()
     finally:
-        # The process ends now; a last garbage collection would take a tenth of the time of a command.
+        # The process ends now; a last collection would take a tenth of the time of a command.
         gc.freeze()
 
 

@@ -1,8 +1,8 @@
 """The only module that reads the time, so that tests can replace the clock.
 
 It also holds the deadline of the current operation: code with a timeout runs the operation inside
-`within`, and every wait for a server in it ends in time. `during_outage` says how long the operation waits
-for a server that has been unreachable for a while.
+`within`, and every wait for a server in it ends in time. `during_outage` says how long the
+operation waits for a server that has been unreachable for a while.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _since_boot = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
 """Unlike the monotonic clock, it counts sleep."""
 
 _DATETIME: list[type[datetime]] = [c for c in datetime.__mro__ if c.__module__ == "datetime"]
-"""The real class, where freezegun neither finds nor replaces it: msgspec cannot encode its subclass."""
+"""The real class, in a list where freezegun does not replace it.
+
+msgspec cannot encode the subclass of freezegun.
+"""
 
 
 class Clock(Protocol):
@@ -50,15 +53,17 @@ class SystemClock:
         now = datetime.now(UTC)
         return now if type(now) is _DATETIME[0] else _DATETIME[0].fromisoformat(now.isoformat())
 
-    monotonic = staticmethod(
-        time.monotonic
-    )  # no wrapper: a worker reads it thirty times for a call
+    # No wrapper: a worker reads it thirty times for a call.
+    monotonic = staticmethod(time.monotonic)
 
 
 class ClusterClock(SystemClock):
-    """The time of the database server, on which all hosts agree; that of this host until it is known.
+    """The time of the database server, on which all hosts agree.
 
-    Between two readings it advances with the time since boot, so a jump of this host's clock has no effect.
+    Until that is known, it is the time of this host.
+
+    Between two readings it advances with the time since boot, so a jump of this host's clock has no
+    effect.
     """
 
     def __init__(self) -> None:
@@ -86,7 +91,7 @@ class ClusterClock(SystemClock):
 
 
 def host_offset(clock: Clock) -> float:
-    """Return the seconds by which this host's clock, and so the times of its files, are ahead of `clock`."""
+    """Return the seconds by which this host's clock, and so its files, are ahead of `clock`."""
     return clock.host_offset() if isinstance(clock, ClusterClock) else 0.0
 
 
@@ -104,8 +109,8 @@ def era() -> int:
 class within:  # noqa: N801 - used like a function, as `contextlib.suppress`
     """Limits the time that the code inside the `with` waits for broker and database.
 
-    None sets no limit; of nested limits, the earliest applies. A wait that exceeds it raises its own
-    error.
+    None sets no limit; of nested limits, the earliest applies. A wait that exceeds it raises its
+    own error.
     """
 
     def __init__(self, seconds: float | None) -> None:
@@ -124,7 +129,8 @@ class OutageWait(Enum):
     FULL = auto()
     """Each request waits for its own timeout."""
     SHORT = auto()
-    """A request waits only in the first seconds of an outage, which may be a restart or a failover."""
+    """A request waits only in the first seconds of an outage, which may be a restart or failover.
+    """
     NONE = auto()
     """The same for the broker; a query fails at once in an outage of the database."""
 
@@ -158,7 +164,7 @@ def until_deadline() -> float:
 
 
 def time_left(most: float) -> float:
-    """Return how many seconds a wait for a server may take: `most`, or less if the deadline is near.
+    """Return the seconds that a wait for a server may take: `most`, or less near the deadline.
 
     >>> time_left(30.0)
     30.0

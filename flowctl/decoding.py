@@ -1,8 +1,8 @@
 """Thread-safe typed decoding with msgspec.
 
-msgspec (seen with 0.22.0) analyses a type at its first use and stores the incomplete result on the type.
-Another thread that uses the type meanwhile crashes the process. So each type is analysed under a lock
-first.
+msgspec (seen with 0.22.0) analyses a type at its first use and stores the incomplete result on the
+type. Another thread that uses the type meanwhile crashes the process. So each type is analysed
+under a lock first.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def json_decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
 
 
 def _read_frozen_time(kind: type, value: object) -> object:
-    """Read a time whose annotation was resolved while freezegun had replaced `datetime` by a subclass."""
+    """Read a time whose annotation was resolved while freezegun had replaced `datetime`."""
     for base in kind.__mro__:
         if (base.__module__, base.__name__) == ("datetime", "datetime"):
             return msgspec.convert(value, base)
@@ -56,8 +56,8 @@ def decode(content: bytes | str, kind: type[T]) -> T:
         msgspec.DecodeError: the text is not JSON.
         msgspec.ValidationError: the value has another type.
     """
-    found: T = _decoder(kind).decode(content)
-    return found
+    decoded: T = _decoder(kind).decode(content)
+    return decoded
 
 
 def depth(content: bytes, *, above: int = MAX_DEPTH) -> int:

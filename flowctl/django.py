@@ -1,4 +1,7 @@
-"""The backend for `django.tasks`: `TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}`."""
+"""The backend for `django.tasks`.
+
+`TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}`
+"""
 
 from flowctl.portable.django.backend import TaskBackend
 

@@ -26,7 +26,10 @@ class FlowError(Exception):
     unconfirmed: tuple[str, ...] = ()
     """For the error of a send: the IDs of the calls that may or may not have been accepted."""
     outcomes: tuple[SendOutcome, ...] = ()
-    """For the error of a send: what became of each value, in their order; empty if it failed before they were read."""
+    """For the error of a send: what became of each value, in their order.
+
+    It is empty if the send failed before the values were read.
+    """
     _send_note = ""
 
     def __init__(self, message: str, *, remedy: str = "") -> None:
@@ -36,7 +39,10 @@ class FlowError(Exception):
 
     @property
     def may_be_accepted(self) -> bool:
-        """For the error of a send: whether a call may run nevertheless. If not, it is safe to send again."""
+        """For the error of a send: whether a call may run nevertheless.
+
+        If not, it is safe to send again.
+        """
         return bool(self.accepted or self.unconfirmed)
 
     def reword(self, message: str) -> None:
@@ -47,7 +53,8 @@ class FlowError(Exception):
     def note_send(self, ids: Sequence[str], accepted_before: Sequence[str] = ()) -> None:
         """Set `outcomes` for a send of these calls, and report them at the end of the message.
 
-        `accepted_before` are the calls of earlier parts of the send. A later note replaces an earlier one.
+        `accepted_before` are the calls of earlier parts of the send. A later note replaces an
+        earlier one.
         """
         self.accepted = tuple(dict.fromkeys((*accepted_before, *self.accepted)))
         known: dict[str, SendOutcome] = dict.fromkeys(self.unconfirmed, "unconfirmed")
@@ -81,12 +88,12 @@ def _describe_send(outcomes: Sequence[SendOutcome]) -> str:
     if len(outcomes) == 1:
         verb = "was" if outcomes[0] == "accepted" else "may have been"
         return f"the message {verb} accepted"
-    words: dict[SendOutcome, str] = {
+    labels: dict[SendOutcome, str] = {
         "accepted": "accepted",
         "unconfirmed": "may have been accepted",
         "unsent": "not sent",
     }
-    parts = [f"{outcomes.count(kind):,} {words[kind]}" for kind in words if kind in outcomes]
+    parts = [f"{outcomes.count(kind):,} {labels[kind]}" for kind in labels if kind in outcomes]
     return f"of {len(outcomes):,} messages, {', '.join(parts)}"
 
 
@@ -269,7 +276,10 @@ class SchemaMismatch(FlowError):
 
 
 FULL = ("full", "refused")
-"""The reasons of `PublishFailed` for a queue at its limit; that of a broker's policy is not known."""
+"""The reasons of `PublishFailed` for a queue at its limit.
+
+A refusal may be due to a limit in a policy of the broker, which is not known.
+"""
 
 
 class PublishFailed(FlowError):
@@ -280,8 +290,10 @@ class PublishFailed(FlowError):
         were = "1 message was" if len(reasons) == 1 else f"{len(reasons)} messages were"
         remedies = {
             "full": "send again when the processor has caught up",
-            "refused": "a policy of the broker may limit the length of the queue: see flowctl doctor",
-            "too large": "the limit is 16 MiB, unless the broker has a lower one; send a path or URL of the data instead",
+            "refused": "a policy of the broker may limit the length of the queue: "
+            "see flowctl doctor",
+            "too large": "the limit is 16 MiB, unless the broker has a lower one; "
+            "send a path or URL of the data instead",
         }
         super().__init__(
             f"{were} not accepted; {first[0]}: {first[1]}",
@@ -325,7 +337,7 @@ class CallFailed(FlowError):
         self.kind = kind
         """The name of the exception, or a reason such as `timeout`, `killed` or `cancelled`."""
         self.traceback = traceback
-        """The traceback of the called code; shown below the local one if this error is not caught."""
+        """The traceback of the called code; shown below the local one if the error is uncaught."""
         self.socket = socket
         self.call_id = call_id
         if traceback:
@@ -337,7 +349,10 @@ class TimedOut(FlowError):
 
 
 class BuildFailed(FlowError):
-    """The source or environment of a processor cannot be prepared; `log` is the path of the build log."""
+    """The source or environment of a processor cannot be prepared.
+
+    `log` is the path of the build log.
+    """
 
     def __init__(self, message: str, *, log: str = "", remedy: str = "") -> None:
         super().__init__(message, remedy=remedy)

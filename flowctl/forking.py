@@ -1,16 +1,17 @@
 """Open connections and held locks when this process forks.
 
-Web servers load an application once and fork their workers; `multiprocessing` forks as well. The child
-inherits the connections, but not the threads that serve them.
+Web servers load an application once and fork their workers; `multiprocessing` forks as well. The
+child inherits the connections, but not the threads that serve them.
 
-- SQLite's file locks belong to a process, but it remembers in memory which ones it holds. A child with
-  an inherited connection relies on locks that it does not have, and its commits can be lost. So
-  connections to files are closed before the fork and opened again at their next use.
-- A connection to a server remains with the parent. The child drops it without a message to the server,
-  which would close it for the parent, too.
+- SQLite's file locks belong to a process, but it remembers in memory which ones it holds. A child
+  with an inherited connection relies on locks that it does not have, and its commits can be lost.
+  So connections to files are closed before the fork and opened again at their next use.
+- A connection to a server remains with the parent. The child drops it without a message to the
+  server, which would close it for the parent, too.
 
-A fork in C without Python's hooks (uWSGI by default) is detected at the next use, by the process ID.
-Python itself can hang in such a child if another thread waited for the interpreter during the fork.
+A fork in C without Python's hooks (uWSGI by default) is detected at the next use, by the process
+ID. Python itself can hang in such a child if another thread waited for the interpreter during the
+fork.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class ProcessBound:
         """Continue, in the parent."""
 
     def in_child(self) -> None:
-        """Drop what belongs to the parent, and replace all locks: their owners do not exist in the child."""
+        """Drop what belongs to the parent, and replace all locks, whose owners the child lacks."""
 
 
 _bound: WeakValueDictionary[int, ProcessBound] = WeakValueDictionary()
@@ -63,10 +64,11 @@ class _Here:
 class Lock(ProcessBound):
     """A re-entrant lock that a fork waits for, and that is free in the child.
 
-    Hold it while something is opened for the first time: this imports modules, and a child can never
-    import a module that another thread of its parent was importing.
+    Hold it while something is opened for the first time: this imports modules, and a child can
+    never import a module that another thread of its parent was importing.
 
-    A lock that is acquired while another one is held must be created after that one, or be `is_inner`.
+    A lock that is acquired while another one is held must be created after that one, or be
+    `is_inner`.
     """
 
     def __init__(self, *, is_inner: bool = False) -> None:

@@ -1,8 +1,9 @@
 """Packages whose modules are imported at their first use.
 
-After `load_on_first_use(__name__)` in a package, `from package import module` costs nothing until an attribute
-of the module is read. `from package.module import name` imports it at once, as always. So a program pays only
-for the code that it runs, while imports stay at the top of files, where type checkers and import rules see them.
+After `load_on_first_use(__name__)` in a package, `from package import module` costs nothing until
+an attribute of the module is read. `from package.module import name` imports it at once, as always.
+So a program pays only for the code that it runs, while imports stay at the top of files, where type
+checkers and import rules see them.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ _is_deferring = True
 class _DeferredModule:
     """Forwards everything to a module; Python's own locks make its import thread-safe.
 
-    Unlike with `importlib.util.LazyLoader`, it is not in `sys.modules`, where reloaders and freezegun would touch it.
+    Unlike with `importlib.util.LazyLoader`, it is not in `sys.modules`, where reloaders and
+    freezegun would touch it.
     """
 
     __slots__ = ("name",)
@@ -52,7 +54,10 @@ def _module_of(deferred: _DeferredModule) -> ModuleType:
 
 
 def load_on_first_use(package: str, exports: Mapping[str, str] = MappingProxyType({})) -> None:
-    """Defer the modules of a package; `exports` has the module of each name that the package itself offers."""
+    """Defer the modules of a package.
+
+    `exports` has the module of each name that the package itself offers.
+    """
 
     def find(attribute: str) -> object:
         if attribute in exports:
@@ -74,7 +79,8 @@ def _is_module_name(attribute: str) -> bool:
 def stop_deferring() -> None:
     """Import all modules that were named, and further ones at once.
 
-    Daemons call this: an upgrade may replace their files while they run, and a first call must not wait.
+    Daemons call this: an upgrade may replace their files while they run, and a first call must not
+    wait.
     """
     global _is_deferring
     _is_deferring = False

@@ -35,7 +35,10 @@ def _refuse(message: str) -> NoReturn:
 
 
 def _guard_flow(item: pytest.Item, is_configured: bool) -> None:
-    """Keep a local test from the configured cluster; other tests may be meant for it, so they are only named."""
+    """Keep a local test from the configured cluster.
+
+    Other tests may be meant for that cluster, so they are only named in the summary.
+    """
     is_local = _FLOW in item.stash
     if is_local and is_configured:
         _refuse(
@@ -102,7 +105,10 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
 
 
 def pytest_terminal_summary(terminalreporter: Any, config: pytest.Config) -> None:
-    """Name the tests that used a cluster without the marker; a warning would fail them under `-W error`."""
+    """Name the tests that used a cluster without the marker.
+
+    A warning would fail them under `-W error`.
+    """
     if tests := config.stash.get(_UNMARKED, None):
         more = f" and {len(tests) - 1} more" if len(tests) > 1 else ""
         terminalreporter.write_line(

@@ -1,4 +1,4 @@
-"""Regular expressions that are compiled at their first use, for modules that every command imports."""
+"""Regular expressions compiled at their first use, for modules that every command imports."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class _LazyPattern:
 
 
 def lazy_compile(pattern: str, flags: int = 0) -> re.Pattern[str]:
-    """Return a pattern like `re.compile`; use its methods, as the functions of `re` do not accept it.
+    """Return a pattern like `re.compile`; use its methods, as the functions of `re` reject it.
 
     >>> lazy_compile("a+", re.IGNORECASE).sub("-", "bAab")
     'b-b'

@@ -1,4 +1,7 @@
-"""The result backend `flowctl://` in the processes of an application; it reads the database of flowctl's settings."""
+"""The result backend `flowctl://` in the processes of an application.
+
+It reads the database of flowctl's settings.
+"""
 
 from __future__ import annotations
 
@@ -27,17 +30,17 @@ class Backend(RecordBackend):
         super().__init__(app, **options)
 
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
-        """Return the outcomes and entries with these IDs, also those of tasks that were sent to another application."""
+        """Return the outcomes and entries with these IDs, also of tasks of other applications."""
         control = CLUSTER.session.control
-        own = CLUSTER.network(self.app)
-        found = task_records.read(control, own, ids)
-        for network in CLUSTER.applied_networks() - {own}:
+        home_network = CLUSTER.network(self.app)
+        records = task_records.read(control, home_network, ids)
+        for network in CLUSTER.applied_networks() - {home_network}:
             # An ID that the application has chosen may mean another task in another network.
-            missing = set(filter(_is_random, ids)) - {record.id for record in found}
+            missing = set(filter(_is_random, ids)) - {record.id for record in records}
             if missing:
                 with suppress(StateDenied):
-                    found += task_records.read(control, network, sorted(missing))
-        return found
+                    records += task_records.read(control, network, sorted(missing))
+        return records
 
     def write(self, entry: Entry) -> None:
         """Store an entry."""

@@ -1,7 +1,8 @@
-"""Gives each send a call of its own: Celery runs a task ID as often as it is sent.
+"""Gives each send a separate call, because Celery runs a task ID as often as it is sent.
 
-An ID that Celery has just made is that of its call, without any query. Celery does not tell these from the IDs that
-an application chooses, so its function for them is wrapped. All others are claimed in the database.
+A task ID that Celery has just generated becomes the ID of its call, without any query. Celery does
+not distinguish these from the IDs that an application chooses, so its generator is wrapped. All
+other IDs are claimed in the database.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from flowctl.services.control import Control
 from flowctl.services.outages import needing_database
 
 _MOST_UNSENT = 50_000
-"""Those of groups, and of the later steps of chains, are never sent from here."""
+"""Limit of `_unsent`: the IDs of groups and of later steps of chains are never sent from here."""
 _unsent: set[str] = set()
 _sent: deque[str] = deque(maxlen=10_000)
 """The last new IDs: their calls have no record while they wait."""
@@ -43,7 +44,7 @@ os.register_at_fork(after_in_child=_unsent.clear)
 
 
 def unused_call_id(task_id: str) -> CallId | None:
-    """Return the ID of the call if Celery has made the task ID in this process, and this is its first send."""
+    """Return the call ID for the first send of a task ID that Celery generated in this process."""
     try:
         _unsent.remove(task_id)
     except KeyError:
@@ -62,22 +63,24 @@ def with_claimed_ids(
     control.may_send(socket.network, socket.name)
     with needing_database(control, "a task with its own task_id"):
         ids = iter(_claim(control, socket.network, open_ids))
-    return [
-        message
-        if message.id
-        else replace(message, id=(id_ := next(ids)), run_id=message.run_id or id_)
-        for message in messages
-    ]
+    identified = []
+    for message in messages:
+        if message.id:
+            identified.append(message)
+        else:
+            call_id = next(ids)
+            identified.append(replace(message, id=call_id, run_id=message.run_id or call_id))
+    return identified
 
 
 def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[CallId]:
     traffic = control.store.traffic
     sent = set(_sent)
-    # Tasks send other texts than UUIDs under their own call IDs, without regard to claims.
-    sends = [
-        (own := own_call_id(network, id_), own == call_id_of(id_) and id_ not in sent)
-        for id_ in task_ids
-    ]
+    sends = []
+    for task_id in task_ids:
+        call_id = own_call_id(network, task_id)
+        # Tasks send other texts than UUIDs under their own call IDs, without regard to claims.
+        sends.append((call_id, call_id == call_id_of(task_id) and task_id not in sent))
     try:
         return traffic.entries.claim(network, sends)
     except StateDenied:  # a caller can neither store entries, nor read those without a call

@@ -1,7 +1,7 @@
-"""Publishes the tasks of a group in batches, although Celery passes them to its transport one by one.
+"""Publishes the tasks of a group in batches, although Celery passes them one by one.
 
-Celery holds one connection of its pool while it sends a group. A thread publishes what has arrived, so nothing is
-held back, and the release of the connection waits until all is durable.
+Celery holds one connection of its pool while it sends a group. A thread publishes what has arrived,
+so nothing is held back, and the release of the connection waits until all is durable.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ class GroupSender:
     def __init__(self, connection: Any, app: Any) -> None:
         self._connection = connection
         self._app = app
-        self._release, connection.release = connection.release, self
+        self._release = connection.release
+        connection.release = self
         self._waiting: deque[Send] = deque()
         self._arrived = threading.Event()
         self._is_complete = False
@@ -53,7 +54,10 @@ class GroupSender:
 
     @staticmethod
     def of(connection: Any, app: Any) -> GroupSender | None:
-        """Return the sender of a connection; None unless it is from a pool, which gives it its own `release`."""
+        """Return the sender of a connection; None unless the connection is from a pool.
+
+        Only a pool sets `release` on the instance.
+        """
         release = vars(connection).get("release")
         if release is None or isinstance(release, GroupSender):
             return release
@@ -69,7 +73,7 @@ class GroupSender:
             self._arrived.set()
 
     def note_progress(self, error: FlowError) -> None:
-        """End the group, and let an error report what became of the tasks that Celery has passed so far."""
+        """End the group, and note on an error the outcome of each task added so far."""
         self._finish()
         if isinstance(self._error, FlowError):
             error.accepted = self._error.accepted
@@ -99,7 +103,10 @@ class GroupSender:
         self._release()
 
     def _release_producer(self) -> None:
-        """Complete what the pool of producers omits after an error: without them, it would block forever."""
+        """Release the producer, which its pool omits after an error.
+
+        A pool without producers would block forever.
+        """
         pool = self._app.producer_pool
         for producer in list(pool._dirty):  # noqa: SLF001
             if producer.__connection__ is self._connection:
@@ -118,15 +125,15 @@ class GroupSender:
         except Exception as error:  # noqa: BLE001 - it is raised in the thread that sends
             self._error = error
 
-    def _publish(self, items: list[Send]) -> None:
-        def batch_of(item: Send) -> tuple[str, str, float]:
-            return item.socket.queue, item.message.priority, -(-item.delay // _SAME_DELAY)
+    def _publish(self, sends: list[Send]) -> None:
+        def batch_of(send: Send) -> tuple[str, str, float]:
+            return send.socket.queue, send.message.priority, -(-send.delay // _SAME_DELAY)
 
         control = CLUSTER.session.control
-        for _, batch in groupby(sorted(items, key=batch_of), batch_of):
+        for _, batch in groupby(sorted(sends, key=batch_of), batch_of):
             (socket, *_), messages, delays, task_ids = zip(*batch, strict=True)
-            made = with_claimed_ids(control, socket, messages, task_ids)
-            ids = [message.id for message in made]
+            identified = with_claimed_ids(control, socket, messages, task_ids)
+            ids = [message.id for message in identified]
             self._claimed.update(zip(task_ids, ids, strict=True))
-            publish(control, socket, made, delay=max(delays))
+            publish(control, socket, identified, delay=max(delays))
             self._accepted += ids

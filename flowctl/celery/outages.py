@@ -1,4 +1,7 @@
-"""Reports an outage of the broker or the database as kombu does, for applications and for `retry_policy`."""
+"""Reports an outage of the broker or the database as kombu does.
+
+Applications and `retry_policy` expect its error class.
+"""
 
 from __future__ import annotations
 

@@ -23,9 +23,10 @@ _DEPTH = 10
 
 
 def is_health_check(connection: Any) -> bool:
-    """Return whether the application has called `connect` or `ensure_connection` of a kombu connection.
+    """Return whether the application called `connect` or `ensure_connection` of a connection.
 
-    kombu also connects for each send, which must not wait for a check, and passes its transport no reason.
+    kombu also connects for each send, which must not wait for a check, and passes its transport no
+    reason.
     """
     frames = islice(walk_stack(sys._getframe()), _DEPTH)  # noqa: SLF001
     return any(
@@ -48,7 +49,7 @@ def check_servers(timeout: float | None, kind: type[Outage]) -> None:
 
 
 def check_recovery(failure: Unavailable) -> None:
-    """Raise the error of a send as an `Unconfirmed`, unless the server whose outage it reports answers again."""
+    """Raise the error of a send as `Unconfirmed`, unless the failed server answers again."""
     try:
         # A refusal is an answer.
         with suppress(Denied), during_outage(OutageWait.NONE), within(_AFTER_OUTAGE):

@@ -12,7 +12,7 @@ log = logging.getLogger("celery.beat")
 
 
 def skip_scheduled_entries(sender: Any, **_: Any) -> None:
-    """Handle `beat_init`: the service sends only entries that are unknown to the application's settings."""
+    """Handle `beat_init`: send only the entries that are not in the application's settings."""
     from flowctl.portable.celery import beat
 
     app = sender.app
@@ -35,7 +35,10 @@ def skip_scheduled_entries(sender: Any, **_: Any) -> None:
 
 
 def _suspend(scheduler: Any) -> None:
-    """Keep a scheduler from storing runs, which flowctl's would take for its own, and from holding a lock."""
+    """Keep a scheduler from storing runs and from holding a lock.
+
+    The scheduler of flowctl would take the stored runs for its own.
+    """
     close_once = scheduler.close = cache(scheduler.close)
 
     def tick() -> float:

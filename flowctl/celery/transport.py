@@ -46,11 +46,13 @@ def _calling_application() -> Any:
     return None
 
 
-def _refuse_other_network(task: str, network: str, own: str) -> None:
-    """Refuse a part of a chord that another network would count: the chord would never be complete."""
-    if network != own:
+def _refuse_other_network(task: str, network: str, chord_network: str) -> None:
+    """Refuse a part of a chord that another network would count: it would never complete."""
+    if network != chord_network:
         remedy = f'send the chord with broker_transport_options = {{"network": "{network}"}}'
-        message = f"{task} runs in network {network}, so it cannot be part of a chord of {own}"
+        message = (
+            f"{task} runs in network {network}, so it cannot be part of a chord of {chord_network}"
+        )
         raise Refused(f"{message}; {remedy}", remedy=remedy)
 
 
@@ -83,7 +85,11 @@ class Channel(channel.Channel):
         for socket in CLUSTER.sockets(app, task).values():
             if socket.spec.task == task and socket.task:
                 arguments = socket.task.arguments
-                return tuple(item.name for item in arguments if item.kind.startswith("POSITIONAL"))
+                return tuple(
+                    argument.name
+                    for argument in arguments
+                    if argument.kind.startswith("POSITIONAL")
+                )
         return ()
 
     def basic_publish(self, message: Any, exchange: str, routing_key: str, **_: Any) -> None:
@@ -116,22 +122,26 @@ class Channel(channel.Channel):
             _refuse_other_network(message.task, socket.network, CLUSTER.network(app))
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
-        root, task_id, client = entry.get("root_id"), message.task_id, self.connection.client
+        root = entry.get("root_id")
+        task_id = message.task_id
+        client = self.connection.client
         options = SendOptions(priority=message.priority, run_id=call_id_of(root) if root else "")
         call_id = unused_call_id(task_id)
-        made = Message.first(call_id or CallId(""), payload, options, sent_at=control.clock.now())
+        call_message = Message.first(
+            call_id or CallId(""), payload, options, sent_at=control.clock.now()
+        )
         if "group" in entry and (sender := GroupSender.of(client, app)):
-            sender.add(Send(socket, made, delay, task_id))
+            sender.add(Send(socket, call_message, delay, task_id))
             return
         first = vars(client).pop("flowctl_unconfirmed", None)
-        if first and first.body == made.body:  # it may have arrived, and must count once
-            made = structs.replace(first, again=True)
+        if first and first.body == call_message.body:  # it may have arrived, and must count once
+            call_message = structs.replace(first, again=True)
         elif not call_id:
-            (made,) = with_claimed_ids(control, socket, [made], [task_id])
+            (call_message,) = with_claimed_ids(control, socket, [call_message], [task_id])
         try:
-            publish(control, socket, [made], delay=delay)
+            publish(control, socket, [call_message], delay=delay)
         except Unavailable:
-            client.flowctl_unconfirmed = made
+            client.flowctl_unconfirmed = call_message
             raise
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
@@ -183,7 +193,10 @@ class Transport(channel.Transport):
         client.cycle = None
 
     def establish_connection(self) -> Any:
-        """Check the servers for a health check, or after an outage: kombu pauses only between these calls."""
+        """Check the servers for a health check, or after an outage.
+
+        kombu pauses only between the calls of this method.
+        """
         release, error = vars(self.client).get("flowctl_outage", (None, None))
         if probes.is_health_check(self.client):
             probes.check_servers(self.client.connect_timeout, Unconfirmed)
@@ -192,7 +205,7 @@ class Transport(channel.Transport):
         return super().establish_connection()
 
     def verify_connection(self, connection: Any) -> bool:
-        """Return whether a connection is still of use; only a health check reaches the servers for that."""
+        """Return whether a connection is still usable; only a health check reaches the servers."""
         try:
             if probes.is_health_check(self.client):
                 probes.check_servers(self.client.connect_timeout, Unconfirmed)

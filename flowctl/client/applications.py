@@ -1,4 +1,4 @@
-"""The connection of a process to its cluster, and the Celery or Django applications that are applied there."""
+"""The connection of a process to its cluster, and the Celery or Django applications there."""
 
 from __future__ import annotations
 
@@ -25,7 +25,8 @@ from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 from flowctl.services.outages import LastKnown, needing_database
 
-_REPORT_TIMEOUT, _REPORT_PAUSE = 30.0, 0.25
+_REPORT_TIMEOUT = 30.0
+_REPORT_PAUSE = 0.25
 App = TypeVar("App")
 Applications = dict[str, dict[str, Socket]]
 """The sockets of the framework's processors, by network and name."""
@@ -39,7 +40,7 @@ class _Applied(NamedTuple):
 
 
 class ApplicationCluster(ABC, Generic[App]):
-    """Shared by all threads; the connections are opened at the first use, and again after a fork."""
+    """Shared by all threads; the connections open at the first use, and again after a fork."""
 
     framework: str
     """The key of sources, and the option of `apply`."""
@@ -57,7 +58,10 @@ class ApplicationCluster(ABC, Generic[App]):
 
     @abstractmethod
     def names(self, app: App) -> tuple[str, str]:
-        """Return the network that the settings of an application choose, and its own name; both may be empty."""
+        """Return the network that an application's settings choose, and the application's name.
+
+        Both may be empty.
+        """
 
     @property
     def session(self) -> ClientSession:
@@ -120,21 +124,24 @@ class ApplicationCluster(ABC, Generic[App]):
         Raises:
             NotFound: the application or the queue is not applied.
         """
-        own = socket_of(queue, task)
+        socket_name = socket_of(queue, task)
         sockets = self.sockets(app, task)
-        if not receiver_of(own, sockets):
+        if not receiver_of(socket_name, sockets):
             self._networks(is_urgent=True)
             sockets = self.sockets(app, task)
-        if name := receiver_of(own, sockets):
+        if name := receiver_of(socket_name, sockets):
             return sockets[name]
-        message = f'cannot send {task}: the queue "{queue}" is not applied in network {self.network(app, task)}'
+        message = (
+            f'cannot send {task}: the queue "{queue}" is not applied in network '
+            f"{self.network(app, task)}"
+        )
         remedy = (
             f"name it in {self.queue_setting}, and run `flowctl apply --{self.framework}` again"
         )
         raise NotFound("processor", name_of(queue), message=f"{message}; {remedy}", remedy=remedy)
 
     def _await_reports(self, app: App, parent: str, task: str) -> None:
-        """Wait for the workers of networks to name their applications, if the choice in a task depends on that."""
+        """Wait until workers report their applications, if a task's choice depends on that."""
         named, title = self.names(app)
         if named or os.environ.get("FLOWCTL_NETWORK"):
             return
@@ -164,20 +171,24 @@ class ApplicationCluster(ABC, Generic[App]):
             message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
         home = _home(networks, title, parent)
-        found = _with_task(networks, task, home) or list(networks)
+        candidates = _with_task(networks, task, home) or list(networks)
         if _is_undecided(networks, title, parent, task):
-            found = list(networks)
-        elif len(found) == 1:
-            return found[0]
-        elif home in found:
+            candidates = list(networks)
+        elif len(candidates) == 1:
+            return candidates[0]
+        elif home in candidates:
             return home
         raise InvalidInput(
-            f"several networks have a {self.framework.title()} application ({', '.join(sorted(found))}); choose one with "
+            f"several networks have a {self.framework.title()} application "
+            f"({', '.join(sorted(candidates))}); choose one with "
             f"FLOWCTL_NETWORK, or with {self.network_setting}"
         )
 
     def _networks(self, *, is_urgent: bool = False) -> Applications:
-        """Return what is applied; it may be `FRESH` seconds old, or older while the database is unavailable."""
+        """Return the applied applications.
+
+        They may be `FRESH` seconds old, or older while the database is unavailable.
+        """
         control = self.session.control
         applied = self._last.answers.get(self.framework)
         if is_urgent:
@@ -199,14 +210,14 @@ class ApplicationCluster(ABC, Generic[App]):
 
 
 def _application_of(sockets: dict[str, Socket]) -> str | None:
-    """Return the name of the application that the workers of a network have reported; None until one has."""
+    """Return the application name that the workers of a network reported; None until one has."""
     modules = (socket.task.module for socket in sockets.values() if socket.task)
     names = (module for module in modules if module.startswith(APPLICATION_PREFIX))
     return next((name.removeprefix(APPLICATION_PREFIX) for name in names), None)
 
 
 def _is_undecided(networks: Applications, title: str, parent: str, task: str) -> bool:
-    """Return whether the choice of a network in a task of `parent` needs a name that is not reported."""
+    """Return whether choosing a network in a task of `parent` needs a name not yet reported."""
     if not title or parent not in networks or name_of(title) == parent:
         return False
     running = _application_of(networks[parent])
@@ -221,28 +232,35 @@ def _is_undecided(networks: Applications, title: str, parent: str, task: str) ->
 
 
 def _home(networks: Applications, title: str, parent: str) -> str:
-    """Return the network that a sender prefers in a task of `parent`, or outside of tasks; empty if it has none."""
-    own = name_of(title)
+    """Return the network that a sender prefers; empty if it has none.
+
+    `parent` is the network of the task that sends; it is empty outside of tasks.
+    """
+    namesake = name_of(title)
     if parent not in networks:
-        return own if own in networks else ""
+        return namesake if namesake in networks else ""
     running = _application_of(networks[parent])
-    if not title or running == title or own == parent:
+    if not title or running == title or namesake == parent:
         return parent
-    if own not in networks:
+    if namesake not in networks:
         is_applied = title in map(_application_of, networks.values())
         return "" if is_applied else parent
     # A task of a copy, such as staging, must not reach the original of another application.
-    return own if running is not None and parent == name_of(running) else ""
+    return namesake if running is not None and parent == name_of(running) else ""
 
 
 def _with_task(networks: Applications, task: str, home: str) -> list[str]:
-    """Return the networks that have a task, except for copies of the sender's own, such as staging with newer code."""
+    """Return the networks that have a task, except for copies of the sender's network.
+
+    An example of a copy is staging with newer code.
+    """
     if len(networks) == 1:
         return list(networks)
     tasks = {name: {s.spec.task for s in sockets.values()} for name, sockets in networks.items()}
-    own = tasks.get(home, set()) - {OTHER_TASKS}
+    home_tasks = tasks.get(home, set()) - {OTHER_TASKS}
     return [
         name
         for name in networks
-        if task in tasks[name] and (name == home or 2 * len(tasks[name] & own) <= len(own))
+        if task in tasks[name]
+        and (name == home or 2 * len(tasks[name] & home_tasks) <= len(home_tasks))
     ]

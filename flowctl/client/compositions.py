@@ -39,7 +39,9 @@ def app_of(composition: Composition[Any]) -> Any:
 def canvas_of(
     control: Control, composition: Composition[Any], find: Callable[[Any], Socket]
 ) -> Composed:
-    """Return the canvas of a composition, and store its large arguments; `find` returns the socket of a task.
+    """Return the canvas of a composition, and store its large arguments.
+
+    `find` returns the socket of a task.
 
     Raises:
         NotFound: a task is not applied.

@@ -1,4 +1,4 @@
-"""Sends the tasks of `django.tasks` to the cluster of flowctl's settings, and reads their states."""
+"""Sends the tasks of `django.tasks` to the configured cluster, and reads their states."""
 
 from __future__ import annotations
 

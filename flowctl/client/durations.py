@@ -1,4 +1,4 @@
-"""Durations as callers give them: seconds, text, a `timedelta`, or the `datetime` at which they end."""
+"""Durations as callers give them: seconds, text, a `timedelta`, or the `datetime` of the end."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ def timeout_seconds(timeout: Duration) -> float: ...
 @overload
 def timeout_seconds(timeout: None) -> None: ...
 def timeout_seconds(timeout: Duration | None) -> float | None:
-    """Return the seconds of a time limit; a past time is not 0, which some methods take for no limit.
+    """Return the seconds of a time limit.
+
+    A past time is not 0, which some methods take for no limit.
 
     >>> timeout_seconds(timedelta(minutes=1)), timeout_seconds(2), timeout_seconds(None)
     (60.0, 2.0, None)

@@ -56,9 +56,9 @@ if TYPE_CHECKING:
 class Flow:
     """The sockets of a network, as functions.
 
-    `with Flow("shop") as flow:` opens the connections; `flow.price.total` or `flow["price.total"]` is a
-    socket. Without a name, the network of the settings is used, or all networks. The URLs of state
-    and broker come from the settings (environment, configuration file) unless they are given.
+    `with Flow("shop") as flow:` opens the connections; `flow.price.total` or `flow["price.total"]`
+    is a socket. Without a name, the network of the settings is used, or all networks. The URLs of
+    state and broker come from the settings (environment, configuration file) unless they are given.
 
     >>> flow = Flow("shop", state="sqlite:////tmp/shop/state.db")
     >>> flow.price.total, flow["price.total"]
@@ -86,7 +86,8 @@ class Flow:
         """Open the connections without `with`; call `close` at the end.
 
         Raises:
-            SchemaMismatch: the database is older than 0.6.0, or a later migration excludes this program.
+            SchemaMismatch: the database is older than 0.6.0, or a later migration excludes this
+                program.
         """
         self._session.open()
         return self
@@ -117,22 +118,22 @@ class Flow:
     def __dir__(self) -> list[str]:
         control = self._session.control
         network = self._session.settings.network
-        named = [processor.name for processor in processors.list_processors(control, network)]
-        return sorted({*object.__dir__(self), *named})
+        names = [processor.name for processor in processors.list_processors(control, network)]
+        return sorted({*object.__dir__(self), *names})
 
     def function(self, module: str, task: str) -> Socket:
         """Return a socket by the code that it runs: `flow.function("shop", "total")`.
 
-        Module (or `module:Class`) and function must match exactly. If several sockets run the function,
-        the first by name is returned.
+        Module (or `module:Class`) and function must match exactly. If several sockets run the
+        function, the first by name is returned.
 
         Raises:
             NotFound: no socket runs the function.
         """
         control = self._session.control
         network = self._session.settings.network
-        found = sockets.of_function(control, module, task, network)
-        return Socket(self._session, found.address)
+        record = sockets.of_function(control, module, task, network)
+        return Socket(self._session, record.address)
 
     def canvas(self, text: str) -> Pattern:
         """Return a canvas from its text: `flow.canvas("a.x | [b.y, c.z(limit=3)]")`.
@@ -169,7 +170,10 @@ class Flow:
         return paths[record.name]
 
     def replace_webhook_path(self, socket: str) -> str:
-        """Give a webhook a new address and return its path, as `flowctl update socket --new-address` does."""
+        """Give a webhook a new address and return its path.
+
+        This is what `flowctl update socket --new-address` does.
+        """
         control = self._session.control
         return webhook_addresses.replace_address(control, sockets.find(control, socket))
 
@@ -184,7 +188,7 @@ class Flow:
         return waits.list_waits(self._session.control, processor=processor)
 
     def find_runs(self, tags: call_selectors.Tags, *, limit: int = 20) -> list[FoundRun]:
-        """Return the newest runs with all these tags, and where each is now, as `flowctl find` does.
+        """Return the newest runs with all these tags, and where each is now, like `flowctl find`.
 
         Tags are as for `find_calls`; a value alone also matches an idempotency key.
         """
@@ -200,7 +204,9 @@ class Flow:
         failed: bool = False,
         limit: int = 100,
     ) -> list[Call]:
-        """Return the newest recorded calls of the runs with all these tags, and of a version such as `shop/price@7`.
+        """Return the newest recorded calls of the runs with all these tags, and of a version.
+
+        `ran_by` is the version, such as `shop/price@7`.
 
         Tags are `{"order": 4711}`, `"order=4711"`, only `"4711"`, or a list of such texts.
         """
@@ -218,8 +224,8 @@ class Flow:
 
         Raises:
             NotFound: no run has them.
-            Refused: all have ended; or a run also has other values of a tag, and neither `only_tagged`
-                nor `force` is set.
+            Refused: all have ended; or a run also has other values of a tag, and neither
+                `only_tagged` nor `force` is set.
         """
         control = self._session.control
         return tagged_cancellations.cancel(
@@ -229,7 +235,9 @@ class Flow:
     def replay_calls(
         self, tags: call_selectors.Tags = None, *, ran_by: str = "", dry_run: bool = False
     ) -> ReplayPlan:
-        """Repeat what a version ran, or the runs with these tags, as `flowctl replay` does; return the plan.
+        """Repeat what a version ran, or the runs with these tags; return the plan.
+
+        This is what `flowctl replay` does.
 
         Raises:
             NotFound: no call matches.
@@ -253,7 +261,9 @@ class Flow:
         tags: call_selectors.Tags = None,
         ran_by: str = "",
     ) -> list[Explanation]:
-        """Return what failed calls have in common, by socket and exception, as `flowctl errors explain` does.
+        """Return what failed calls have in common, by socket and exception.
+
+        This is what `flowctl errors explain` does.
 
         A time is a `datetime`, or a text such as `1h` (ago).
 
@@ -268,10 +278,10 @@ class Flow:
             for time in (since, before)
         )
         span = call_selectors.selecting(control, CallFilter(since=start, until=end), tags, ran_by)
-        which = replays.Choice(processor=processor, socket=socket, type=type, filter=span)
-        found, left_out = failures.explain(control, which)
+        choice = replays.Choice(processor=processor, socket=socket, type=type, filter=span)
+        explanations, left_out = failures.explain(control, choice)
         _warn(filter(None, [left_out]))
-        return found
+        return explanations
 
     def apply(
         self,
@@ -287,13 +297,15 @@ class Flow:
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
-        A recipe is a file, a folder of them, a `NetworkSpec`, an `App`, or a class with the decorators of
-        `flowctl.authoring`. Instead, `celery` names a Celery application, or `django` the settings of a project
-        with `django.tasks`, in the working directory. With `wait` it returns when all processors are ready. `flowctl versions`
-        shows the `comment`. Warnings go to the logger `flowctl`.
+        A recipe is a file, a folder of them, a `NetworkSpec`, an `App`, or a class with the
+        decorators of `flowctl.authoring`. Instead, `celery` names a Celery application, or `django`
+        the settings of a project with `django.tasks`, in the working directory. With `wait` it
+        returns when all processors are ready. `flowctl versions` shows the `comment`. Warnings go
+        to the logger `flowctl`.
 
-        With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for which `wait`
-        waits; `0` overrides the `canary` of the recipe. After `decide_within` (default 15 minutes) it is undecided.
+        With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for
+        which `wait` waits; `0` overrides the `canary` of the recipe. After `decide_within` (default
+        15 minutes) it is undecided.
 
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
@@ -302,7 +314,8 @@ class Flow:
             Withdrawn: with `wait`, the canary was withdrawn.
             Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
-            Refused: the code does not exist, or was withdrawn and no `canary` is given; with `wait`, a processor cannot start.
+            Refused: the code does not exist, or was withdrawn and no `canary` is given; with
+                `wait`, a processor cannot start.
         """
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
@@ -310,12 +323,12 @@ class Flow:
             recipe = python_flows.place_of(str(recipe), celery=celery, django=django)
         if not recipe:
             raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
-        found = local.read(recipe, control)
-        for parsed in found:
+        parsed_recipes = local.read(recipe, control)
+        for parsed in parsed_recipes:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
-            plans = applying.plan(control, found)
+            plans = applying.plan(control, parsed_recipes)
             share = None if canary is None else str(canary)
             plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
             plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
@@ -326,7 +339,9 @@ class Flow:
             )
 
     def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:
-        """Return the active or latest rollout of a canary, or one by its name: `flow.find_rollout("shop@8")`.
+        """Return the active or latest rollout of a canary, or one by its name.
+
+        For example: `flow.find_rollout("shop@8")`.
 
         Raises:
             NotFound: there is none.
@@ -342,10 +357,11 @@ class Flow:
         sample: int = 1000,
         timeout: Duration = 60.0,
     ) -> Comparison:
-        """Run the changed functions of a recipe on recorded inputs, as `flowctl plan --against` does.
+        """Run the changed functions of a recipe on recorded inputs, like `flowctl plan --against`.
 
-        `sockets` run although they are not `pure`. `sample` and `timeout` apply to each socket. Nothing is
-        applied, sent on or recorded; `passed` of the result is what the exit code of the command reports.
+        `sockets` run although they are not `pure`. `sample` and `timeout` apply to each socket.
+        Nothing is applied, sent on or recorded; `passed` of the result is what the exit code of the
+        command reports.
 
         Raises:
             RecipeError: the recipe is invalid.
@@ -353,15 +369,15 @@ class Flow:
             Denied: the account may not read inputs and results.
         """
         control = self._session.control
-        found = local.read_one(recipe, control)
-        self._refuse_other(found)
+        parsed = local.read_one(recipe, control)
+        self._refuse_other(parsed)
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
             sockets=[sockets] if isinstance(sockets, str) else sockets,
             sample=sample,
             seconds=timeout_seconds(timeout) or comparisons.Request.seconds,
         )
-        return comparisons.compare(control, [found], applying.plan(control, [found]), request)[0]
+        return comparisons.compare(control, [parsed], applying.plan(control, [parsed]), request)[0]
 
     def _on_applied(self, applied: applying.Applied) -> None:
         self._session.forget()
@@ -374,11 +390,11 @@ class Flow:
         *,
         timeout: Duration = 0.0,
     ) -> local.LocalRun:
-        """Run a recipe in this process, without daemons, until no calls are left; return the results.
+        """Run a recipe in this process, without daemons, until no calls are left; return results.
 
-        Functions run with the modules that this process can import, and so with its mocks. Only in the main thread
-        does `timeout` interrupt a running call. `inputs` are values by socket. Without
-        inputs, every source, data processor and schedule is called once, with None.
+        Functions run with the modules that this process can import, and so with its mocks. Only in
+        the main thread does `timeout` interrupt a running call. `inputs` are values by socket.
+        Without inputs, every source, data processor and schedule is called once, with None.
 
         >>> from pathlib import Path
         >>> from tempfile import TemporaryDirectory
@@ -397,8 +413,8 @@ class Flow:
         >>> with TemporaryDirectory() as folder:
         ...     file = Path(folder, "chain.yaml")
         ...     _ = file.write_text(recipe)
-        ...     found = Flow.run_local(file, {"text.strip": ["  the sea ", " a heron"]})
-        >>> found.results, found.calls, found.failures
+        ...     run = Flow.run_local(file, {"text.strip": ["  the sea ", " a heron"]})
+        >>> run.results, run.calls, run.failures
         ({'text.title': ['The Sea', 'A Heron']}, 4, ())
 
         Raises:
@@ -411,10 +427,10 @@ class Flow:
         return local.run_local(local.read_one(recipe), inputs, timeout_seconds(timeout))
 
     def _refuse_other(self, recipe: recipes.Recipe) -> None:
-        mine = self._session.settings.network
-        if mine and recipe.spec.name != mine:
+        network = self._session.settings.network
+        if network and recipe.spec.name != network:
             raise InvalidInput(
-                f"{recipe.source} is for network {recipe.spec.name}, this flow is {mine}",
+                f"{recipe.source} is for network {recipe.spec.name}, this flow is {network}",
                 remedy="apply it with a Flow of that name, or of none",
             )
 

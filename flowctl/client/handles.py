@@ -84,7 +84,10 @@ class Trace:
 
 
 def recorded_call(call_id: str) -> results.RecordedCall:
-    """Return a call by its ID, which is not looked up: its record exists only once a worker has received it."""
+    """Return a call by its ID, without looking it up.
+
+    Its record exists only once a worker has received it.
+    """
     if not call_id:
         raise InvalidInput("the call ID is empty")
     return results.RecordedCall(CallId(call_id))
@@ -151,7 +154,7 @@ class Handle(handles.Handle[T_co]):
         return await self._avalue()
 
     def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
-        """Wait until all calls of its run have ended, and return the result that a task has in that run."""
+        """Wait until all calls of its run have ended; return the result of a task in that run."""
         from flowctl.services.runs import run_results  # its imports take time
 
         self._await_run(timeout_seconds(timeout))
@@ -175,7 +178,10 @@ class Handle(handles.Handle[T_co]):
         return await in_thread(self._value) if is_large else self._value()
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
-        """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on."""
+        """Yield the values of a socket with `stream: true` as they come.
+
+        Each is yielded once, from number `start` on.
+        """
         timeout = timeout_seconds(timeout)
         reader = self._reader(start)
         try:
@@ -214,7 +220,7 @@ class Handle(handles.Handle[T_co]):
 
     @property
     def is_known(self) -> bool:
-        """Whether the outcome is known, so that `result` does not wait unless a failed call runs again."""
+        """Whether the outcome is known: `result` then waits only if a failed call runs again."""
         return self._pending.answer is not None
 
     @property
@@ -223,21 +229,27 @@ class Handle(handles.Handle[T_co]):
         return answer is not None and answer.failure is not None
 
     def _refresh(self, timeout: float | None) -> None:
-        """Check that the failure still holds; it does if the flow is closed or the database is unavailable."""
+        """Check that the failure still holds.
+
+        It does if the flow is closed or the database is unavailable.
+        """
         with suppress(Refused, Unavailable, TimedOut), within(timeout):
             self._pending.refresh(self._session.control)
 
     def _refuse_unrecorded(self) -> None:
-        """Refuse to wait for a result that is not recorded; calls that request a reply are checked when sent."""
+        """Refuse to wait for a result that is not recorded.
+
+        Calls that request a reply are checked when they are sent.
+        """
         control = self._session.control
         if self._record and not self._pending.expects_reply and not self._pending.poll(control):
             with suppress(NotFound):  # renamed or deleted: the call still gets an outcome
                 calls.refuse_unrecorded(control, self._record)
 
     def _late(self, timeout: float | None, reader: streams.StreamReader | None = None) -> TimedOut:
-        what, again = (
-            ("value", f"stream(start={reader.position})") if reader else ("result", "result()")
-        )
+        """Return the error for a result, or the next value of `reader`, that is overdue."""
+        what = "value" if reader else "result"
+        again = f"stream(start={reader.position})" if reader else "result()"
         name = self._record.name if self._record else "the call"
         return TimedOut(
             f"{name}: no {what} after {timeout or 0:g} s: {self._pending.state}",
@@ -292,12 +304,18 @@ class Handle(handles.Handle[T_co]):
 
     @property
     def progress(self) -> Any:
-        """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None."""
+        """The last value that the call reported, or None.
+
+        A call reports one with `Context.progress` or `emit("data", ...)`.
+        """
         return events.latest_data(self._session.control, self.id)
 
     @property
     def dropped_sends(self) -> list[DroppedSends]:
-        """The sends of its attempts that did not leave, each with `attempt`, `count`, `is_exact` and `reason`."""
+        """The sends of its attempts that did not leave.
+
+        Each has `attempt`, `count`, `is_exact` and `reason`.
+        """
         return events.dropped_sends(self._session.control, self.id)
 
     @property
@@ -308,12 +326,12 @@ class Handle(handles.Handle[T_co]):
     def trace(self) -> Trace:
         """Return all calls of its run so far; `print` shows them as a tree."""
         control = self._session.control
-        found = queued.run(control, self.id)
-        tagged = tuple(tags.of_run(control, found[0].run_id))
-        return Trace(tuple(found), waits.explain(control, found), tagged)
+        run_calls = queued.run(control, self.id)
+        run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
+        return Trace(tuple(run_calls), waits.explain(control, run_calls), run_tags)
 
     def cancel(self, *, run: bool = False) -> bool:
-        """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`."""
+        """Cancel the call; waiting for its result then raises `CallFailed` of kind `cancelled`."""
         act = cancellations.cancel_run if run else cancellations.cancel
         return not act(self._session.control, self.id).unconfirmed
 
@@ -322,7 +340,10 @@ class Handle(handles.Handle[T_co]):
         self._decide(decisions.Verdict.APPROVED, comment)
 
     def reject(self, comment: str = "") -> None:
-        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`. See `approve`."""
+        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`.
+
+        See `approve`.
+        """
         self._decide(decisions.Verdict.REJECTED, comment)
 
     def _decide(self, verdict: decisions.Verdict, comment: str) -> None:
@@ -370,10 +391,10 @@ def approvals_of(
     """Return the oldest calls that wait at a socket."""
     return [
         Approval(
-            handle(recorded_call(found.id)),
-            found.value and value_of(found.value, session.control),
-            found.since,
-            found.expires_at,
+            handle(recorded_call(waiting.id)),
+            waiting.value and value_of(waiting.value, session.control),
+            waiting.since,
+            waiting.expires_at,
         )
-        for found in approvals.pending(session.control, socket.network, socket.name, limit)
+        for waiting in approvals.pending(session.control, socket.network, socket.name, limit)
     ]

@@ -1,4 +1,4 @@
-"""Divides what a socket is called with into the arguments of its function and the options of the client."""
+"""Divides the arguments of a socket's call into those of its function and client options."""
 
 from __future__ import annotations
 
@@ -38,22 +38,24 @@ class Invocation(NamedTuple):
 def divide(
     control: Control, socket: Socket, given: Invocation
 ) -> tuple[list[Payload], dict[str, Any]]:
-    """Return the payloads and the options; warns of a keyword that may be either, and of a missing argument.
+    """Return the payloads and the options.
+
+    Warns of a keyword that may be either, and of a missing argument.
 
     Raises:
         InvalidInput: a value cannot be sent, or it is not known which parameter it is for.
     """
     named = dict(given.named)
     options = {}
-    for name, item in given.shared.items():
+    for name, value in given.shared.items():
         if _is_for_function(control, socket, given, name):
-            named[name] = item
+            named[name] = value
         else:
-            options[name] = item
+            options[name] = value
     if not named:
         return [payload(None if given.value is OMITTED else given.value)], options
     arguments = _with_positional(socket, given.value, named)
-    payloads = [payload(item, argument=name) for name, item in arguments.items()]
+    payloads = [payload(value, argument=name) for name, value in arguments.items()]
     if warning := parameters.incomplete_call_warning(control, socket, arguments):
         warn_sender(warning)
     return payloads, options
@@ -100,6 +102,7 @@ def _is_in_value(
 
 
 def _first(known: Sequence[Argument]) -> str:
+    """Return the name of the first parameter if it is positional, else an empty text."""
     return known[0].name if known and known[0].kind in _POSITIONAL else ""
 
 

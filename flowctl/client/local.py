@@ -60,7 +60,10 @@ def _refuse(call: Call) -> None:
 def read(
     recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
 ) -> list[Recipe]:
-    """Return the recipes in a file or folder, or that of a Python object, for the cluster of `control`."""
+    """Return the recipes in a file or folder, or that of a Python object.
+
+    They are read for the cluster of `control`.
+    """
     if isinstance(recipe, NetworkSpec):
         return [recipes.from_spec(recipe)]
     from flowctl.services.networks import python_flows
@@ -74,10 +77,12 @@ def read_one(
     recipe: str | PathLike[str] | NetworkSpec | App | type, control: Control | None = None
 ) -> Recipe:
     """Return the same as `read`, which must be one recipe."""
-    found = read(recipe, control)
-    if len(found) != 1:
-        raise InvalidInput(f"{recipe} contains {len(found)} recipes", remedy="name one of them")
-    return found[0]
+    all_recipes = read(recipe, control)
+    if len(all_recipes) != 1:
+        raise InvalidInput(
+            f"{recipe} contains {len(all_recipes)} recipes", remedy="name one of them"
+        )
+    return all_recipes[0]
 
 
 def _serve(control: Control, order: LocalRunOrder) -> Ending:
@@ -111,8 +116,8 @@ def run_local(
             control, imported_code.in_place(recipe), given, timeout=timeout, serve=_serve
         )
         values = {
-            socket: [value_of(result, control) for result in found]
-            for socket, found in results.results.items()
+            socket: [value_of(result, control) for result in stored]
+            for socket, stored in results.results.items()
         }
     return LocalRun(
         results=values,

@@ -57,17 +57,20 @@ _ALL = 1 << 30
 
 
 class LocalFlow:
-    """Runs the calls that are sent inside its `with` block in this process; the pytest fixture `local_flow`.
+    """Runs the calls that are sent inside its `with` block in this process.
 
-    A send runs its call and all that follows from it before it returns. Delays, retries and schedules wait
-    for a simulated clock. The end of the block raises the exception of a failure that nothing has handled.
+    The pytest fixture `local_flow` is one. A send runs its call and all that follows from it before
+    it returns. Delays, retries and schedules wait for a simulated clock. The end of the block
+    raises the exception of a failure that nothing has handled.
 
     >>> import asyncio, pathlib, tempfile
     >>> recipe = '''
     ... network: office
     ... processors:
     ...   review: {type: approval, sockets: {claim: {}}}
-    ...   text: {source: {code: "def words(line): yield from line.split()"}, sockets: {words: {stream: true}}}
+    ...   text:
+    ...     source: {code: "def words(line): yield from line.split()"}
+    ...     sockets: {words: {stream: true}}
     ... '''
     >>> async def read(handle):
     ...     return [word async for word in handle.astream()]
@@ -85,7 +88,10 @@ class LocalFlow:
     """
 
     def __init__(self, *, seed: int | None = None) -> None:
-        """With a `seed`, messages are delivered in a drawn order that a cluster could have, and some of them twice."""
+        """With a `seed`, messages are delivered in a drawn order that a cluster could have.
+
+        Some of them are then delivered twice.
+        """
         self._seed = seed
         self._opened = ExitStack()
         self._networks: dict[str, NetworkSpec] = {}
@@ -128,23 +134,24 @@ class LocalFlow:
     ) -> None:
         """Add a network, and start its schedules. The first send of a task does this for its `App`.
 
-        If `isolated`, it has no plugs and starts no schedules: only the sockets that are sent to run.
+        If `isolated`, it has no plugs and starts no schedules: only the sockets that are sent to
+        run.
         """
         with self._lock:
             if isinstance(recipe, App) and recipe.name in self._networks:
                 return
             with _unmocked([recipe]):
-                found = read_one(recipe)
-            expanded = embedded_recipes.with_networks(found, self._opening)
-            found = embedded_recipes.self_contained(found, expanded, self._opening)
-            found = imported_code.in_place(found)
-            spec = replace(found.spec, processors=tuple(map(_for_test, found.spec.processors)))
+                parsed = read_one(recipe)
+            expanded = embedded_recipes.with_networks(parsed, self._opening)
+            parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
+            parsed = imported_code.in_place(parsed)
+            spec = replace(parsed.spec, processors=tuple(map(_for_test, parsed.spec.processors)))
             spec = _isolated(spec) if isolated else spec
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
             if not self._networks:  # a test may have frozen the time since its fixtures began
                 self._clock.restart()
-            run_recipe.apply(self._control, replace(found, spec=spec))
+            run_recipe.apply(self._control, replace(parsed, spec=spec))
             self._queue.scheduler.declare_queues()
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
             self._unloaded[spec.name] = recipe
@@ -152,7 +159,9 @@ class LocalFlow:
     def send(
         self, socket: str, value: object = None, *, argument: str = "", named: bool = False
     ) -> Handle[Any]:
-        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`, or to one argument.
+        """Send a JSON value or bytes to a socket of a loaded network, or to one argument.
+
+        The socket is a name such as `price.total`.
 
         With `named`, the value is a dictionary of all arguments of the function.
         """
@@ -169,22 +178,24 @@ class LocalFlow:
     ) -> Handle[Any] | None:
         """Deliver a request to a webhook as `flowctl serve` does, but without checking a signature.
 
-        The body is bytes or text with a `Content-Type` header, or a JSON value. A verification returns None.
+        The body is bytes or text with a `Content-Type` header, or a JSON value. A verification
+        returns None.
 
         Raises:
-            InvalidArguments: the body does not match the annotations, for which the server answers 422.
+            InvalidArguments: the body does not match the annotations, for which the server answers
+                422.
         """
         from flowctl.services.calls import argument_checks, webhooks
 
         if not isinstance(body, bytes):
             body = body.encode() if isinstance(body, str) else payload(body).body
         socket = self._with_function(self._socket(webhook))
-        named = {name.lower(): value for name, value in (headers or {}).items()}
-        found = webhooks.read(socket, named, body)
-        if isinstance(found, webhooks.Verification):
+        lower_headers = {name.lower(): value for name, value in (headers or {}).items()}
+        delivery = webhooks.read(socket, lower_headers, body)
+        if isinstance(delivery, webhooks.Verification):
             return None
-        argument_checks.check_loaded(socket, [found.payload], is_delivery=True)
-        return self._send(socket, found.payload, found.options, ids=found.ids)
+        argument_checks.check_loaded(socket, [delivery.payload], is_delivery=True)
+        return self._send(socket, delivery.payload, delivery.options, ids=delivery.ids)
 
     def pause(self) -> None:
         """Only record further sends, until `resume`."""
@@ -196,7 +207,7 @@ class LocalFlow:
         self._run()
 
     def advance(self, duration: Duration) -> None:
-        """Move the clock by a duration or to a `datetime`, and run what becomes due, in its order."""
+        """Move the clock by a duration or to a `datetime`, and run what becomes due, in order."""
         if not self._networks:
             raise Refused("no network is loaded: call load(app) first")
         if isinstance(duration, datetime):
@@ -220,7 +231,10 @@ class LocalFlow:
         ]
 
     def approvals(self, socket: DeclaredApproval[Any, Any] | str) -> list[Approval]:
-        """Return the calls that wait for a decision at an approval; what follows one runs at once."""
+        """Return the calls that wait for a decision at an approval.
+
+        What follows a decision runs at once.
+        """
         return approvals_of(
             self._session,
             self._socket(socket),
@@ -244,22 +258,27 @@ class LocalFlow:
 
         If a step has failed the composition that a task returned, only the step is among them.
         """
-        found = self._calls(CallStatus.FAILED)
-        self._seen.update(call.run_id for call in found)
-        return found
+        failed = self._calls(CallStatus.FAILED)
+        self._seen.update(call.run_id for call in failed)
+        return failed
 
     def check(self) -> None:
-        """Raise the exception of the first failure that no error plug, `result` or `failures` has received.
+        """Raise the exception of the first failure that nothing has received.
 
-        A call that has raised and waits for a retry causes a warning, unless the test has read its state.
+        An error plug, `result` and `failures` receive failures.
+
+        A call that has raised and waits for a retry causes a warning, unless the test has read its
+        state.
         """
         __tracebackhide__ = True
         self._warn_of_retries()
-        seen = set(self._seen)
-        for call in self.failures() if self._networks else ():
+        if not self._networks:
+            return
+        known_runs = set(self._seen)
+        for call in self.failures():
             plugs = self._networks[call.network].plugs
             is_handled = any(p.kind is PlugKind.ERROR and p.source == call.socket for p in plugs)
-            if call.run_id in seen or is_handled:
+            if call.run_id in known_runs or is_handled:
                 continue
             if error := self._flow.error(call.id):
                 error.add_note(f"in a call of {call.socket}; if expected, read failures()")
@@ -268,14 +287,17 @@ class LocalFlow:
                 calls.refuse_failed(call)
 
     def _warn_of_retries(self) -> None:
-        for call in self._calls(CallStatus.RETRYING) if self._networks else ():
+        if not self._networks:
+            return
+        for call in self._calls(CallStatus.RETRYING):
             is_known = call.run_id in self._seen or call.id in self._inspected
             if is_known or call.failure is None or call.failure.type == Retry.__name__:
                 continue
             self._inspected.add(call.id)
             warn_test(
-                f"{call.socket} raised {call.failure.type}: {call.failure.message}, and its retry has not "
-                'run; let it run with local_flow.advance("1h"), or read the status of its handle'
+                f"{call.socket} raised {call.failure.type}: {call.failure.message}, "
+                "and its retry has not run; "
+                'let it run with local_flow.advance("1h"), or read the status of its handle'
             )
 
     def _socket(self, task: Task[..., Any] | DeclaredApproval[Any, Any] | str) -> Socket:
@@ -298,9 +320,9 @@ class LocalFlow:
         """Return the socket by which values enter a network that is used as a processor."""
         network, name = split_name(address)
         for spec in self._networks.values():
-            if network in ("", spec.name) and (found := entry(spec, name)):
-                socket = sockets.find(self._control, address_of(spec.name, found[0]))
-                return embedded.entry_socket(socket, found[1])
+            if network in ("", spec.name) and (inner := entry(spec, name)):
+                socket = sockets.find(self._control, address_of(spec.name, inner[0]))
+                return embedded.entry_socket(socket, inner[1])
         return None
 
     def _calls(self, status: CallStatus, network: str = "", socket: str = "") -> list[Call]:
@@ -318,12 +340,14 @@ class LocalFlow:
         ids: Sequence[CallId] = (),
     ) -> Handle[Any]:
         with self._lock:
-            made = calls.messages(self._control, socket, [value], options, ids=ids)
-            calls.send_messages(self._control, socket, made, options.delay)
+            messages = calls.messages(self._control, socket, [value], options, ids=ids)
+            calls.send_messages(self._control, socket, messages, options.delay)
             assert self._queue.sent is not None
-            self._queue.sent += [Outgoing(queue=socket.queue, message=message) for message in made]
+            self._queue.sent += [
+                Outgoing(queue=socket.queue, message=message) for message in messages
+            ]
             self._run()
-        pending = to_pending_call(socket, [message.id for message in made])
+        pending = to_pending_call(socket, [message.id for message in messages])
         return _LocalHandle(self, pending, *(converters_of(task) if task else ()))
 
     def _send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
@@ -481,7 +505,9 @@ def _for_test(spec: ProcessorSpec) -> ProcessorSpec:
 def _isolated(spec: NetworkSpec) -> NetworkSpec:
     """Return a network without plugs and schedules."""
     processors = tuple(
-        replace(processor, sockets=tuple(replace(own, schedule=None) for own in processor.sockets))
+        replace(
+            processor, sockets=tuple(replace(socket, schedule=None) for socket in processor.sockets)
+        )
         for processor in spec.processors
     )
     return replace(spec, processors=processors, plugs=())

@@ -62,15 +62,17 @@ class PatternPart(ABC):
     ) -> Self:
         """Return a copy with options for its calls and sends.
 
-        Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails;
-        a pattern cannot expire. `tags` such as `{"order": 4711}` are added to each run, for `flowctl find`.
+        Later calls of the run inherit the `priority`. A call that has not started when it `expires`
+        fails; a pattern cannot expire. `tags` such as `{"order": 4711}` are added to each run, for
+        `flowctl find`.
 
         Raises:
             InvalidInput: a tag is invalid, or they are too many.
         """
         other = copy(self)
-        (was, until) = self._urgency
-        other._urgency = priority or was, until if expires is None else expires  # noqa: SLF001
+        old_priority, old_expiry = self._urgency
+        expiry = old_expiry if expires is None else expires
+        other._urgency = (priority or old_priority, expiry)  # noqa: SLF001
         other._tags = SendOptions(tags=self._tags).with_tags(tags).tags  # noqa: SLF001
         return other
 
@@ -105,8 +107,9 @@ class PatternPart(ABC):
     ) -> Iterator[Any]:
         """Call this for each value, concurrently, and yield the results in order.
 
-        At most `ahead` calls are in progress, so the source may be endless; `timeout` applies to each
-        result. With `return_exceptions`, failures are yielded as `CallFailed` instead of raised.
+        At most `ahead` calls are in progress, so the source may be endless; `timeout` applies to
+        each result. With `return_exceptions`, failures are yielded as `CallFailed` instead of
+        raised.
 
         Raises:
             CallFailed: a call failed; raised in the place of its result.
@@ -159,7 +162,8 @@ class Pattern(PatternPart):
         """Send a value, wait, and return the final result.
 
         Raises:
-            CallFailed: a step failed; the message names it, and `traceback` is that of its function.
+            CallFailed: a step failed; the message names it, and `traceback` is that of its
+                function.
             TimedOut: it did not end in time. It continues.
             NotFound: the socket does not exist.
         """
@@ -230,15 +234,17 @@ def pipeline(first: Composable[P, Any], /, *steps: Composable[Any, Any]) -> Chai
 def pipeline(*steps: Any) -> Any:
     """Run steps one after the other, each with the result of the previous one.
 
-    The result is that of the last step; an empty pipeline returns its input. For tasks, prefer `first | second`,
-    whose types are checked.
+    The result is that of the last step; an empty pipeline returns its input. For tasks, prefer
+    `first | second`, whose types are checked.
     """
     steps = compositions.with_lists(steps)
     if _are_of_tasks(steps):
         return compositions.pipeline(*steps)
-    made = _parts(steps)
-    nodes = tuple(pattern.node for pattern in made)
-    return Pattern(Pipeline(steps=nodes), _session(made), f"pipeline({_format_parts(made)})", made)
+    patterns = _parts(steps)
+    nodes = tuple(pattern.node for pattern in patterns)
+    return Pattern(
+        Pipeline(steps=nodes), _session(patterns), f"pipeline({_format_parts(patterns)})", patterns
+    )
 
 
 def join_patterns(first: PatternPart, then: PatternPart) -> Pattern:
@@ -266,10 +272,10 @@ def parallel(branches: Iterable[Composition[A]], /) -> Composition[list[A]]: ...
 @overload
 def parallel(first: Composable[P, A], /, *others: Composable[P, A]) -> Chain[P, list[A]]: ...
 def parallel(*branches: Any, errors: str = "stop") -> Any:
-    """Run branches in parallel with the same input; the result is the list of their results, in order.
+    """Run branches in parallel with the same input; the result lists their results, in order.
 
-    If a branch fails, the canvas fails (`errors="stop"`), or the list contains the failure as a dictionary
-    with `type`, `message` and `traceback` (`errors="keep"`).
+    If a branch fails, the canvas fails (`errors="stop"`), or the list contains the failure as a
+    dictionary with `type`, `message` and `traceback` (`errors="keep"`).
 
     Branches may also be tasks, or compositions with their own arguments. The result of
     `parallel(stock.s(1), price.s(2))` is a tuple.
@@ -277,11 +283,13 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     branches = compositions.with_lists(branches)
     if _are_of_tasks(branches):
         return compositions.parallel(*branches, errors=errors)
-    made = _parts(branches)
-    if not made and errors == "stop":
+    patterns = _parts(branches)
+    if not patterns and errors == "stop":
         return _NoBranches()
-    node = Parallel(branches=tuple(pattern.node for pattern in made), keep=_keeps(errors))
-    return Pattern(node, _session(made), f"parallel({_format_parts(made)}{_format_errors(errors)})")
+    node = Parallel(branches=tuple(pattern.node for pattern in patterns), keep=_keeps(errors))
+    return Pattern(
+        node, _session(patterns), f"parallel({_format_parts(patterns)}{_format_errors(errors)})"
+    )
 
 
 def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "stop") -> Pattern:
@@ -298,15 +306,14 @@ def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "st
             raise InvalidInput("a funnel needs `final`", remedy="funnel([a, b], c)")
         *branches_, last = branches
         return funnel(*branches_, final=last, errors=errors)  # type: ignore[arg-type]
-    made = _parts(branches)
+    patterns = _parts(branches)
     end = part(final)
     node = Funnel(
-        branches=tuple(pattern.node for pattern in made), final=end.node, keep=_keeps(errors)
+        branches=tuple(pattern.node for pattern in patterns), final=end.node, keep=_keeps(errors)
     )
-    text = (
-        f"funnel({_format_parts([*made])}{', ' if made else ''}final={end}{_format_errors(errors)})"
-    )
-    return Pattern(node, _session([*made, end]), text)
+    separator = ", " if patterns else ""
+    text = f"funnel({_format_parts(patterns)}{separator}final={end}{_format_errors(errors)})"
+    return Pattern(node, _session([*patterns, end]), text)
 
 
 def segment(step: PatternPart, size: int, *, errors: str = "stop") -> Pattern:
@@ -319,9 +326,9 @@ def segment(step: PatternPart, size: int, *, errors: str = "stop") -> Pattern:
     """
     if size < 1:
         raise InvalidInput(f"size must be at least 1, got {size}")
-    made = part(step)
-    node = Segment(step=made.node, size=size, keep=_keeps(errors))
-    return Pattern(node, made.session, f"segment({made}, {size}{_format_errors(errors)})")
+    pattern = part(step)
+    node = Segment(step=pattern.node, size=size, keep=_keeps(errors))
+    return Pattern(node, pattern.session, f"segment({pattern}, {size}{_format_errors(errors)})")
 
 
 def bind_socket(
@@ -342,13 +349,13 @@ def bind_socket(
 
 
 def _json(value: object) -> str:
-    made = payload(value)
-    if made.content_type != JSON or isinstance(made, ObjectPayload):
+    encoded = payload(value)
+    if encoded.content_type != JSON or isinstance(encoded, ObjectPayload):
         raise InvalidInput(
             "bytes, files, arrays and tables cannot be bound to a step",
             remedy="send them through it",
         )
-    return made.body.decode()
+    return encoded.body.decode()
 
 
 def part(value: PatternPart) -> Pattern:
@@ -389,16 +396,18 @@ def _are_of_tasks(values: Sequence[Any]) -> bool:
 
 
 def _parts(values: Iterable[Parts]) -> list[Pattern]:
-    found: list[Pattern] = []
+    """Return sockets and patterns, also those inside lists, as patterns."""
+    patterns: list[Pattern] = []
     for value in values:
         if isinstance(value, list | tuple):
-            found.extend(part(item) for item in value)
+            patterns.extend(part(member) for member in value)
         else:
-            found.append(part(value))  # type: ignore[arg-type]
-    return found
+            patterns.append(part(value))  # type: ignore[arg-type]
+    return patterns
 
 
 def _session(parts: Iterable[Pattern]) -> ClientSession | None:
+    """Return the session that all parts share; None if none has one."""
     sessions = {
         id(pattern.session): pattern.session for pattern in parts if pattern.session is not None
     }
@@ -408,6 +417,7 @@ def _session(parts: Iterable[Pattern]) -> ClientSession | None:
 
 
 def _keeps(errors: str) -> bool:
+    """Return whether `errors` keeps failures in the list of results."""
     if errors not in ERRORS:
         raise InvalidInput(f"errors={errors!r} is unknown", remedy='"stop" or "keep"')
     return errors == "keep"

@@ -35,7 +35,7 @@ class RolloutHandle:
 
     @property
     def sides(self) -> list[Sides]:
-        """The calls, failures and durations of the `old` and the `new` version of each processor."""
+        """The calls, failures and durations of the `old` and `new` version of each processor."""
         return rollout_reports.sides(self._read())
 
     def wait(self, timeout: Duration = 0.0) -> RolloutState:

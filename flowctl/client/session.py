@@ -69,7 +69,10 @@ class ClientSession(ProcessBound):
 
     @property
     def control_if_open(self) -> Control | None:
-        """The same, or None: a known result can be read after the flow was closed, unless it is large."""
+        """The same, or None.
+
+        A known result can be read after the flow was closed, unless it is large.
+        """
         return self._control
 
     @property
@@ -86,7 +89,9 @@ class ClientSession(ProcessBound):
             return self._requester
 
     def socket(self, name: str, *, is_awaited: bool = False, follows: bool = True) -> Socket:
-        """Return a socket by name; it may be `FRESH` seconds old, or older while the database is unreachable.
+        """Return a socket by name.
+
+        It may be `FRESH` seconds old, or older while the database is unreachable.
 
         With `follows`, a former name of the socket is accepted, too.
 
@@ -107,8 +112,8 @@ class ClientSession(ProcessBound):
     def _look_up(self, name: str, *, is_awaited: bool, follows: bool) -> Socket:
         control = self.control
         until = control.clock.monotonic() + FRESH
-        word = name, is_awaited, follows
-        known = self._known.get(word)
+        cache_key = name, is_awaited, follows
+        known = self._known.get(cache_key)
         # Read before the socket, so that a change in between is noticed the next time.
         revision = current_revision(control)
         # Workers report the function of a socket without a new revision.
@@ -120,7 +125,7 @@ class ClientSession(ProcessBound):
             if is_awaited:
                 calls.refuse_unrecorded(control, socket)
         self._read_sockets(socket.network, revision)
-        self._known[word] = _Known(until, revision, socket)
+        self._known[cache_key] = _Known(until, revision, socket)
         return socket
 
     def prepare_for_outage(self) -> None:
@@ -152,7 +157,8 @@ class ClientSession(ProcessBound):
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.
 
         Raises:
-            SchemaMismatch: the database is older than 0.6.0, or a later migration excludes this program.
+            SchemaMismatch: the database is older than 0.6.0, or a later migration excludes this
+                program.
         """
         self._on_use()
         with self._lock:

@@ -68,7 +68,8 @@ class Socket(PatternPart):
         """Return a copy with options for its calls and sends; see also `PatternPart.options`.
 
         If `key`, `delay` or `timeout` is given here, even as None, all keywords of a call or send
-        are arguments of the function: `flow.files.read.options(timeout=30)(bucket="b", key="a.txt")`.
+        are arguments of the function:
+        `flow.files.read.options(timeout=30)(bucket="b", key="a.txt")`.
 
         Raises:
             InvalidInput: a tag is invalid, or they are too many.
@@ -108,7 +109,8 @@ class Socket(PatternPart):
     ) -> Any:
         """Call the function, wait, and return its result.
 
-        `timeout` and `key` are options, unless the function requires such an argument; see `options`.
+        `timeout` and `key` are options, unless the function requires such an argument; see
+        `options`.
 
         Raises:
             CallFailed: the function raised; `traceback` is that of the function.
@@ -151,7 +153,10 @@ class Socket(PatternPart):
         key: str = OMITTED,
         **named: object,
     ) -> Iterator[Any]:
-        """Call a socket with `stream: true`, and return an iterator of its values; see `Handle.stream`."""
+        """Call a socket with `stream: true`, and return an iterator of its values.
+
+        See `Handle.stream`.
+        """
         given = self._invocation(value, named, timeout=timeout, key=key)
         sent = self._send_awaited(given, is_stream=True)
         with within(sent.time_left):
@@ -166,14 +171,17 @@ class Socket(PatternPart):
         key: str = OMITTED,
         **named: object,
     ) -> AsyncIterator[Any]:
-        """Yield the same as `stream`, without blocking the event loop; the first iteration sends the call."""
+        """Yield the same as `stream`, without blocking the event loop.
+
+        The first iteration sends the call.
+        """
         given = self._invocation(value, named, timeout=timeout, key=key)
         sent = await in_thread(self._send_awaited, given, is_stream=True)
-        async for item in sent.handle.astream(sent.timeout):
-            yield item
+        async for streamed in sent.handle.astream(sent.timeout):
+            yield streamed
 
     def _invocation(self, value: object, named: dict[str, object], **shared: object) -> Invocation:
-        given = {name: item for name, item in shared.items() if item is not OMITTED}
+        given = {name: option for name, option in shared.items() if option is not OMITTED}
         if self._chosen:
             return Invocation(value, {**named, **given}, {})
         return Invocation(value, named, given)
@@ -227,9 +235,10 @@ class Socket(PatternPart):
     ) -> Handle:
         """Send a value without waiting for the result. The call is durable when this returns.
 
-        Sends with the same `key` run once. `delay` holds the call back: seconds, a `timedelta`, or the
-        `datetime` of its start. Keyword arguments that are all that the function needs make one call. Otherwise each
-        waits for the missing ones in the join of the socket, with a warning if no plug fills them.
+        Sends with the same `key` run once. `delay` holds the call back: seconds, a `timedelta`, or
+        the `datetime` of its start. Keyword arguments that are all that the function needs make one
+        call. Otherwise each waits for the missing ones in the join of the socket, with a warning if
+        no plug fills them.
         `key` and `delay` are options, unless the function requires such an argument; see `options`.
 
         Raises:
@@ -279,27 +288,27 @@ class Socket(PatternPart):
         return approvals_of(self._session, self._find(), limit, partial(Handle, self._session))
 
     def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
-        """Run the due times of the schedule from `start` to `end` (default: now) that have not run; return them.
+        """Run the due times of the schedule from `start` to `end` that have not run; return them.
 
-        Times without an offset are in the time zone of the schedule.
+        `end` is now by default. Times without an offset are in the time zone of the schedule.
 
         Raises:
             InvalidInput: the socket has no schedule, or the range is invalid or too long.
             Refused: another user locked the processor.
         """
         address = self._session.address(self._name)
-        done = backfills.request(self._session.control, address, str(start), str(end))
-        if done.warning:
-            logging.getLogger("flowctl").warning("%s", done.warning)
-        return done.due
+        backfill = backfills.request(self._session.control, address, str(start), str(end))
+        if backfill.warning:
+            logging.getLogger("flowctl").warning("%s", backfill.warning)
+        return backfill.due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         self._refuse_chosen("a map", "give the timeout to map(), or use send_many()")
 
-        def submit(some: Sequence[object]) -> list[Handle]:
+        def submit(batch: Sequence[object]) -> list[Handle]:
             record = self._find()
             pending_calls = self._session.requester.send_each(
-                record, [payload(value) for value in some], self._options()
+                record, [payload(value) for value in batch], self._options()
             )
             return [Handle(self._session, pending, record) for pending in pending_calls]
 

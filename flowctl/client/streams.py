@@ -36,13 +36,14 @@ def handles(
     *,
     have_results: bool = True,
 ) -> Iterator[Handle]:
-    """Send the first values, and return an iterator of handles that sends the others as it advances.
+    """Send the first values; return an iterator of handles that sends the others as it advances.
 
-    `have_results` is whether the records of the calls contain their results. Those of calls that enter a network
-    do not: other calls have the results that leave it.
+    `have_results` is whether the records of the calls contain their results. Those of calls that
+    enter a network do not: other calls have the results that leave it.
 
     Raises:
-        InvalidInput: `ahead` is not positive, or one of the first values cannot be converted to JSON.
+        InvalidInput: `ahead` is not positive, or one of the first values cannot be converted to
+            JSON.
     """
     if ahead < 1:
         raise InvalidInput(f"ahead must be at least 1, got {ahead}")
@@ -76,16 +77,16 @@ def _handles(
 
 
 def _submit_next(submit: Submit, rest: Iterator[object], most: int) -> list[Handle]:
-    some = list(islice(rest, most))
-    return submit(some) if some else []
+    batch = list(islice(rest, most))
+    return submit(batch) if batch else []
 
 
-def _look_ahead(session: ClientSession, some: Sequence[Handle]) -> None:
+def _look_ahead(session: ClientSession, batch: Sequence[Handle]) -> None:
     """Read the outcomes of many calls, in case replies were lost."""
-    found = outcomes(session.control, [CallId(call.id) for call in some])
-    for handle in some:
-        if handle.id in found:
-            handle.keep(found[CallId(handle.id)])
+    answers = outcomes(session.control, [CallId(call.id) for call in batch])
+    for handle in batch:
+        if handle.id in answers:
+            handle.keep(answers[CallId(handle.id)])
 
 
 def results(

@@ -57,7 +57,7 @@ def payload(value: object, argument: str = "") -> Payload:
 
 
 def arguments(values: dict[str, Any]) -> Payload:
-    """Return the body of a message for the checked arguments of a task, which never start a join."""
+    """Return the message body for the checked arguments of a task, which never start a join."""
     try:
         body, has_objects = _check(values)
     except ValueError as error:  # half a surrogate, or an integer with too many digits
@@ -104,7 +104,7 @@ def snapshots(values: Iterable[object]) -> Iterator[object]:
 
 
 def _check(value: object) -> tuple[bytes, bool]:
-    """Return a value as JSON, and whether it has other parts, in whose place the JSON has a name."""
+    """Return a value as JSON, and whether it has parts that the JSON has only placeholders for."""
     try:
         return _encode(value).encode(), False
     except TypeError:
@@ -117,20 +117,20 @@ def _refuse_keys(value: object) -> None:
     """Refuse keys that JSON would convert to text; `json` has refused circular values before."""
     waiting = [value]
     while waiting:
-        item = waiting.pop()
-        if isinstance(item, dict):
-            odd = next((key for key in item if not isinstance(key, str)), None)
-            if odd is not None or None in item:
-                raise InvalidInput(f"JSON keys must be text, not {odd!r}", remedy=_REMEDY)
-            waiting.extend(item.values())
-        elif isinstance(item, list | tuple):
-            waiting.extend(item)
+        part = waiting.pop()
+        if isinstance(part, dict):
+            bad_key = next((key for key in part if not isinstance(key, str)), None)
+            if bad_key is not None or None in part:
+                raise InvalidInput(f"JSON keys must be text, not {bad_key!r}", remedy=_REMEDY)
+            waiting.extend(part.values())
+        elif isinstance(part, list | tuple):
+            waiting.extend(part)
 
 
 def value_of(result: Value, control: Control | None = None, *, keeps_marks: bool = False) -> Any:
-    """Return the Python value of a result: decoded JSON, text or bytes. `control` reads large values.
+    """Return the Python value of a result: decoded JSON, text or bytes.
 
-    For a converter, it `keeps_marks` of unset fields.
+    `control` reads large values. `keeps_marks` keeps the marks of unset fields, for a converter.
 
     >>> value_of(Value(b'{"b": 1.5}')), value_of(Value(b"hi", "text/plain"))
     ({'b': 1.5}, 'hi')
