@@ -25,7 +25,8 @@ from flowctl.errors import FlowError
 class Root(LazyGroup):
     """The commands of flowctl."""
 
-    places, daily = COMMANDS, DAILY
+    places = COMMANDS
+    daily = DAILY
 
 
 app = typer.Typer(
@@ -112,12 +113,22 @@ def root(
         OutputFormat.CSV,
     ):
         output = OutputFormat.JSON
-    ctx.obj = Session(
-        Flags(
-            output, network, quiet, debug, not no_input, color, headers=not no_headers,
-            columns=columns, sort=sort, filter=filter_, jq=jq, context=context, confirm=confirm,
-        )
-    )  # fmt: skip
+    flags = Flags(
+        output,
+        network,
+        quiet,
+        debug,
+        not no_input,
+        color,
+        headers=not no_headers,
+        columns=columns,
+        sort=sort,
+        filter=filter_,
+        jq=jq,
+        context=context,
+        confirm=confirm,
+    )
+    ctx.obj = Session(flags)
     if version:
         from flowctl import __version__
 
@@ -144,8 +155,8 @@ def _run_guarded(command: Any, words: list[str]) -> int:
             command.invoke(ctx)
         sys.stdout.flush()
     except KeyboardInterrupt:
-        # `python -m` remembers an interrupt inside exec(), which imports of dataclasses use, until the
-        # next exec(), and would then exit by the signal instead of with this exit code.
+        # `python -m` remembers an interrupt inside exec(), which imports of dataclasses use, until
+        # the next exec(), and would then exit by the signal instead of with this exit code.
         exec("")
         return exit_codes.INTERRUPTED
     except Exception as error:  # noqa: BLE001 - every error becomes a message and an exit code
@@ -157,7 +168,7 @@ def _report_error(error: Exception, words: list[str]) -> int:
     match error:
         case typer.Exit():
             code = error.exit_code
-        # Before Python 3.12, an interrupt while an import creates a class arrives as a RuntimeError.
+        # Before Python 3.12, an interrupt while an import creates a class is a RuntimeError.
         case typer.Abort() | RuntimeError(__cause__=KeyboardInterrupt()):
             code = exit_codes.INTERRUPTED
         case BrokenPipeError():

@@ -24,7 +24,11 @@ COMMANDS = {
         ("dev", "ui:dev_app", "Run a project privately and apply each saved change."),
         ("try", "trial", "Try one input on this machine and show what each call did."),
         ("run", "run", "Run a whole job on this machine, print its results and stop."),
-        ("library", "features.editor.commands.library", "Save processors and insert them into networks."),
+        (
+            "library",
+            "features.editor.commands.library",
+            "Save processors and insert them into networks.",
+        ),
         ("explain", "explain", "Explain recipe keys, exit codes and object kinds."),
         ("import", "import_recipe", "Convert a file of PYFI, the predecessor of flowctl."),
     ),
@@ -43,17 +47,33 @@ COMMANDS = {
     **_section(
         "Inspect",
         ("ui", "ui", "Open the cockpit, the full-screen interface."),
-        ("status", "features.monitoring.commands.health:status_app", "Show an overview of the cluster and its problems."),
+        (
+            "status",
+            "features.monitoring.commands.health:status_app",
+            "Show an overview of the cluster and its problems.",
+        ),
         ("ls", "show:ls_app", "List objects of a kind."),
         ("show", "show:show_app", "Show the details of objects."),
         ("why", "features.monitoring.commands.health:why_app", "Explain the state of a processor."),
         ("logs", "logs", "Show logs of daemons, workers and calls."),
         ("trace", "traces", "Show the calls of a run as a tree, with timings."),
         ("find", "find", "Find runs by a tag or key, and show where they are."),
-        ("top", "features.monitoring.commands.top", "Show resource usage of hosts, processors, queues and tasks."),
+        (
+            "top",
+            "features.monitoring.commands.top",
+            "Show resource usage of hosts, processors, queues and tasks.",
+        ),
         ("graph", "features.graph.commands.graph", "Draw a network as a graph."),
-        ("tree", "features.monitoring.commands.tree", "Show networks, processors and workers as a tree."),
-        ("alerts", "features.alerts.commands.alerts", "List active alerts, manage their rules and test their channels."),
+        (
+            "tree",
+            "features.monitoring.commands.tree",
+            "Show networks, processors and workers as a tree.",
+        ),
+        (
+            "alerts",
+            "features.alerts.commands.alerts",
+            "List active alerts, manage their rules and test their channels.",
+        ),
         ("events", "events:events_app", "Show recent events, or follow new ones."),
         ("history", "history:history_app", "Show who changed what, and when."),
     ),
@@ -96,14 +116,30 @@ COMMANDS = {
     **_section(
         "Administration",
         ("doctor", "features.monitoring.commands.health:doctor_app", "Check this installation."),
-        ("report", "features.reports.commands.incident", "Write an incident report for a colleague or maintainer."),
-        ("backup", "features.backup.commands.backup", "Back up the database and the messages in queues."),
-        ("recover", "features.backup.commands.backup:recover_app", "Restore a cluster from a backup."),
+        (
+            "report",
+            "features.reports.commands.incident",
+            "Write an incident report for a colleague or maintainer.",
+        ),
+        (
+            "backup",
+            "features.backup.commands.backup",
+            "Back up the database and the messages in queues.",
+        ),
+        (
+            "recover",
+            "features.backup.commands.backup:recover_app",
+            "Restore a cluster from a backup.",
+        ),
         ("gc", "retention", "Remove expired records."),
         ("db", "db", "Create, migrate, check, dump or drop the database."),
         ("config", "config", "Show the settings and paths, with their sources."),
         ("context", "contexts", "Manage contexts, which name clusters."),
-        ("host", "features.hosts.commands.host", "Install and upgrade flowctl on other hosts over SSH."),
+        (
+            "host",
+            "features.hosts.commands.host",
+            "Install and upgrade flowctl on other hosts over SSH.",
+        ),
         ("agent", "agents", "Drain, resume, stop or remove agents."),
         ("service", "features.hosts.commands.service", "Manage the daemons as systemd services."),
         ("serve", "serve", "Serve the HTTP API."),
@@ -126,9 +162,13 @@ COMMANDS = {
     ),
     **_section(
         "",
-        ("resident", "features.hosts.commands.resident", "Run the internal commands of `flowctl host`."),
+        (
+            "resident",
+            "features.hosts.commands.resident",
+            "Run the internal commands of `flowctl host`.",
+        ),
     ),
-}  # fmt: skip
+}
 """The commands as `flowctl help --all` lists them; those without a section are internal."""
 
 DAILY = (

@@ -85,8 +85,8 @@ First = Annotated[
 )
 @field_options(
     ProcessorSpec,
-    "concurrency retry_max retry_backoff retry_on timeout requirements env host description socket type_"
-    " steps final size errors",
+    "concurrency retry_max retry_backoff retry_on timeout requirements env host "
+    "description socket type_ steps final size errors",
     CanvasKeys,
     is_new=True,
 )
@@ -115,7 +115,7 @@ def processor(
         ),
     )
     spec = with_given(spec, given, is_new=True)
-    sockets = sorted((_socket(item) for item in socket or []), key=lambda item: item.name)
+    sockets = sorted(map(_socket, socket or []), key=lambda socket_spec: socket_spec.name)
     spec = replace(
         spec,
         sockets=tuple(sockets),
@@ -137,9 +137,8 @@ def _source(
     code: str,
     command: str,
 ) -> Source:
-    given = [
-        word for word, value in (("--git", git), ("--code", code), ("--command", command)) if value
-    ]
+    options = {"--git": git, "--code": code, "--command": command}
+    given = [flag for flag, value in options.items() if value]
     if len(given) > 1:
         raise InvalidInput(f"give one of {' and '.join(given)}")
     if git:
@@ -161,6 +160,7 @@ def _source(
 
 
 def _socket(text: str) -> SocketSpec:
+    """Parse `NAME` or `NAME=TASK`."""
     name, _, task = text.partition("=")
     return SocketSpec(name=name, task=task)
 
@@ -198,16 +198,18 @@ def socket(
 ) -> None:
     """Add a socket to a processor."""
     session = session_of(ctx)
-    owner, dot, own = name.rpartition(".")
+    owner, dot, short_name = name.rpartition(".")
     if not dot:
         raise InvalidInput(f'invalid socket "{name}"', remedy="write PROCESSOR.SOCKET")
     schedule = schedule_of(cron, interval, payload)
-    spec = SocketSpec(name=own, schedule=schedule, schemas=schemas_of(schema or []))
+    spec = SocketSpec(name=short_name, schedule=schedule, schemas=schemas_of(schema or []))
     spec = with_join(with_given(spec, given, is_new=True), join_mode, by_run, given)
     with session.control() as control:
-        found = processors.find(control, owner)
-        change = network_edits.with_socket(found.name, spec)
-        _apply(session, control, found.network, change, "socket", socket_name(found.name, own))
+        record = processors.find(control, owner)
+        change = network_edits.with_socket(record.name, spec)
+        _apply(
+            session, control, record.network, change, "socket", socket_name(record.name, short_name)
+        )
 
 
 @app.command(
@@ -276,16 +278,16 @@ def deployment(
     """Pin part of the concurrency of a processor to an agent."""
     session = session_of(ctx)
     with session.control() as control:
-        found = processors.find(control, name)
+        record = processors.find(control, name)
         host = fleet.agent(control, agent)
-        deployment_name = own_name or f"{found.name}.{agent}"
+        deployment_name = own_name or f"{record.name}.{agent}"
         spec = DeploymentSpec(
-            name=deployment_name, processor=found.name, agent=agent, concurrency=concurrency
+            name=deployment_name, processor=record.name, agent=agent, concurrency=concurrency
         )
         _apply(
             session,
             control,
-            found.network,
+            record.network,
             network_edits.with_deployment(spec),
             "deployment",
             deployment_name,
@@ -319,6 +321,7 @@ def _apply(
     kind: str,
     name: str,
 ) -> None:
+    """Carry out an edit of a network, which may be new, and report the added object."""
     planned = network_edits.carry_out(
         control, network_edits.edit(control, network, change, may_create=True)
     )

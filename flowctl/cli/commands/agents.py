@@ -44,7 +44,8 @@ def drain(
 ) -> None:
     """Stop placing new workers on agents; their workers stay (like `kubectl cordon`).
 
-    With --move, each worker ends when its replacement on another agent is ready, and after its running calls.
+    With --move, each worker ends when its replacement on another agent is ready, and after its
+    running calls.
     """
     if wait and not move:
         raise InvalidInput("without --move, there is nothing to wait for", remedy="add --move")
@@ -60,7 +61,7 @@ def _await_empty(ctx: typer.Context, names: list[str], limit: float) -> None:
     session = session_of(ctx)
     with session.control(timeout=limit) as control:
 
-        def one(name: str) -> None:
+        def await_agent(name: str) -> None:
             outcome = waiting.until(
                 partial(drains.check_empty, control, name),
                 control.clock,
@@ -70,7 +71,7 @@ def _await_empty(ctx: typer.Context, names: list[str], limit: float) -> None:
             )
             print_message(session.flags, outcome)
 
-        for_each(names, one)
+        for_each(names, await_agent)
 
 
 @app.command(name="resume", epilog="flowctl agent resume host1")
@@ -101,16 +102,16 @@ def rm(
     session = session_of(ctx)
     names = [_bare(name) for name in names]
     with session.control() as control:
-        if found := existing_names(names, partial(fleet.agent, control)):
-            session.confirm(f"Remove {', '.join(found)}?", yes=yes)
+        if existing := existing_names(names, partial(fleet.agent, control)):
+            session.confirm(f"Remove {', '.join(existing)}?", yes=yes)
 
-        def one(name: str) -> None:
+        def remove(name: str) -> None:
             fleet.remove_agent(control, name, force=force)
             show_done(session.flags, "agent", name, f"agent {name} removed", {"done": "deleted"})
             for line in fleet.describe_listed_host(control, name):
                 print_message(session.flags, line)
 
-        for_each(names, one)
+        for_each(names, remove)
 
 
 def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bool = False) -> None:
@@ -119,19 +120,20 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
     operation = operations.find(verb, "agent")
     with session.control() as control:
 
-        def one(name: str) -> None:
+        def request(name: str) -> None:
             run = partial(operation.run, control, name, "")
-            found: Agent = (
+            agent: Agent = (
                 running_calls.run_and_interrupt(control, "agent", name, run) if force else run()
             )
-            show_done(session.flags, "agent", name, fleet.describe_effect(found), builtin(found))
+            show_done(session.flags, "agent", name, fleet.describe_effect(agent), builtin(agent))
             if awaited := running_calls.describe_awaited(control, verb, "agent", name, force=force):
                 print_message(session.flags, awaited)
-            if found.moves_work and (files := drains.describe_left_files(control, found)):
+            if agent.moves_work and (files := drains.describe_left_files(control, agent)):
                 print_message(session.flags, f"warning: {files}")
 
-        for_each([_bare(name) for name in names], one)
+        for_each([_bare(name) for name in names], request)
 
 
-def _bare(word: str) -> str:
-    return word.removeprefix("agent/").removeprefix("ag/")
+def _bare(name: str) -> str:
+    """Return the name of an agent without a leading kind."""
+    return name.removeprefix("agent/").removeprefix("ag/")

@@ -14,7 +14,8 @@ from flowctl.cli.frame.session import session_of
 from flowctl.model.calls.approvals import Verdict
 from flowctl.services.calls import approvals
 
-approve_app, reject_app = command_app(), command_app()
+approve_app = command_app()
+reject_app = command_app()
 
 Calls = Annotated[
     list[str],
@@ -44,8 +45,8 @@ def _decide(ctx: typer.Context, names: list[str], verdict: Verdict, comment: str
     with session.control() as control:
 
         def decide(name: str) -> None:
-            found = approvals.decide(control, name.removeprefix("approval/"), verdict, comment)
-            message = f"call {found.id[:12]} of {found.socket} {verdict}"
-            show_done(session.flags, "approval", found.id, message, {"verdict": verdict})
+            call = approvals.decide(control, name.removeprefix("approval/"), verdict, comment)
+            message = f"call {call.id[:12]} of {call.socket} {verdict}"
+            show_done(session.flags, "approval", call.id, message, {"verdict": verdict})
 
         for_each(names, decide)

@@ -70,7 +70,8 @@ Priority = Annotated[
     typer.Option(
         "--priority",
         metavar="high|normal|low",
-        help="Priority of the call and of the later calls of its run (default: that of the socket).",
+        help="Priority of the call and of the later calls of its run "
+        "(default: that of the socket).",
     ),
 ]
 SentTags = Annotated[
@@ -229,6 +230,7 @@ def _await(
     limit: float,
     stall: StallWatch | None = None,
 ) -> Answer:
+    """Wait for the answer of a call, and report its progress meanwhile."""
     try:
         return pending.wait(control, limit or None, _progress(session, control, pending, stall))
     except TimedOut as error:
@@ -238,6 +240,7 @@ def _await(
 def _progress(
     session: Session, control: Control, pending: PendingCall, stall: StallWatch | None
 ) -> Callable[[str], None]:
+    """Return a function that checks for a stall, and prints changed states after two seconds."""
     began = control.clock.monotonic()
     last_progress = ""
 
@@ -270,7 +273,7 @@ def _print_stream(
                 if session.flags.output is OutputFormat.CSV:  # at the end, the columns are known
                     rows.append(body_value(whole_result(control, value)))
                 else:
-                    emit("---\n" * (session.flags.output is OutputFormat.YAML))
+                    emit("---\n" if session.flags.output is OutputFormat.YAML else "")
                     write_result(control, value, session.flags)
             sys.stdout.flush()
     except TimedOut as error:
@@ -321,8 +324,8 @@ def send(
 ) -> None:
     """Send data to a socket, function/MODULE.TASK or a canvas, and print the call IDs.
 
-    The messages are stored durably before their IDs are printed. With --each, a file is checked before
-    anything is sent; lines of a pipe are sent as they arrive.
+    The messages are stored durably before their IDs are printed. With --each, a file is checked
+    before anything is sent; lines of a pipe are sent as they arrive.
     """
     session = session_of(ctx)
     form = form_of(text, raw)

@@ -49,7 +49,8 @@ def cancel(
         bool,
         typer.Option(
             "--only-tagged",
-            help="With --tag, cancel only the calls that received the tag, and those that they sent.",
+            help="With --tag, cancel only the calls that received the tag, "
+            "and those that they sent.",
         ),
     ] = False,
     yes: Yes = False,
@@ -57,8 +58,8 @@ def cancel(
     """Cancel queued or running calls.
 
     Cancelled calls are not retried, and go neither to error plugs (`!>`) nor to dead letters.
-    With --tag, the whole runs that have not ended are cancelled. A confirmation is needed for several
-    runs, and for a run that also has other values of the tag.
+    With --tag, the whole runs that have not ended are cancelled. A confirmation is needed for
+    several runs, and for a run that also has other values of the tag.
     """
     session = session_of(ctx)
     if bool(names) == bool(tag):
@@ -72,20 +73,20 @@ def cancel(
             if only_tagged:
                 tagged = tagged_cancellations.request_tagged(control, runs)
                 silent = cancellations.await_workers(control, tagged)
-                for gone in tagged:
-                    _report(session, control, gone, silent)
+                for cancelled in tagged:
+                    _report(session, control, cancelled, silent)
                 return
             names = [f"run/{run.id}" for run in runs]
         # All are requested first, so that the workers are awaited only once.
         requested = {name: _request(control, name, whole=whole) for name in names}
-        begun = [found for found in requested.values() if not isinstance(found, FlowError)]
+        begun = [outcome for outcome in requested.values() if not isinstance(outcome, FlowError)]
         silent = cancellations.await_workers(control, begun)
 
         def report(name: str) -> None:
-            found = requested[name]
-            if isinstance(found, FlowError):
-                raise found
-            _report(session, control, found, silent)
+            outcome = requested[name]
+            if isinstance(outcome, FlowError):
+                raise outcome
+            _report(session, control, outcome, silent)
 
         for_each(names, report)
 
@@ -119,13 +120,19 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
 
 
 def _report(
-    session: Session, control: Control, found: CallId | Cancelled, silent: tuple[str, ...]
+    session: Session, control: Control, requested: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
-    if isinstance(found, Cancelled):
-        gone = cancellations.run_outcome(found, silent)
-        show_done(session.flags, "run", gone.run_id, describe_cancellation(gone), builtin(gone))
+    if isinstance(requested, Cancelled):
+        cancelled = cancellations.run_outcome(requested, silent)
+        show_done(
+            session.flags,
+            "run",
+            cancelled.run_id,
+            describe_cancellation(cancelled),
+            builtin(cancelled),
+        )
         return
-    ended = cancellations.outcome(control, found, silent)
+    ended = cancellations.outcome(control, requested, silent)
     record = builtin(ended.call) if ended.call else {}
     document = {
         **record,

@@ -61,17 +61,17 @@ def up(
 ) -> None:
     """Start a scheduler and agents on this machine; Ctrl-C stops them.
 
-    It first migrates the database of an earlier release. With -d, daemons that already run are left alone
-    and missing ones are started.
+    It first migrates the database of an earlier release. With -d, daemons that already run are left
+    alone and missing ones are started.
     """
     session = session_of(ctx)
     names: tuple[str, ...] = (session.settings.agent,)
     if agents and agents > 1:
         names = tuple(f"a{number + 1}" for number in range(agents))
-    order = local_daemons.StartRequest(agents=names, slots=slots or local_daemons.default_slots())
+    request = local_daemons.StartRequest(agents=names, slots=slots or local_daemons.default_slots())
     with session.control(prepare=partial(_migrate, session)) as control:
         local_daemons.check_same_options(session.settings.paths, names if agents else (), slots)
-        _run_daemons(session, control, order, detach=detach)
+        _run_daemons(session, control, request, detach=detach)
 
 
 def _migrate(session: Session, control: Control) -> None:
@@ -83,16 +83,17 @@ def _migrate(session: Session, control: Control) -> None:
     if local_daemons.alive(session.settings.paths):
         print_message(
             session.flags,
-            "the daemons that already run are of the old release; to replace them: flowctl down, then up",
+            "the daemons that already run are of the old release; to replace them: "
+            "flowctl down, then up",
         )
 
 
 def _run_daemons(
-    session: Session, control: Control, order: local_daemons.StartRequest, *, detach: bool
+    session: Session, control: Control, request: local_daemons.StartRequest, *, detach: bool
 ) -> None:
     """Start the missing daemons; without `detach`, stop them again at Ctrl-C."""
-    local_daemons.recall(control, order, detached=detach)
-    members = local_daemons.start(session.settings, order, detached=detach)
+    local_daemons.recall(control, request, detached=detach)
+    members = local_daemons.start(session.settings, request, detached=detach)
     try:
         present = local_daemons.alive(session.settings.paths)
         local_daemons.await_ready(control, present)
@@ -178,7 +179,7 @@ def _reporter(
 def _stop_processes(
     session: Session, members: list[local_daemons.Member], *, force: bool, remedy: str = ""
 ) -> list[local_daemons.Member]:
-    """Stop these daemons, then the workers without an agent; return the processes that were killed."""
+    """Stop these daemons, then the workers without an agent; return the killed processes."""
     paths = session.settings.paths
     clock = SystemClock()
     has_crashed = _has_crashed(paths)
@@ -197,7 +198,9 @@ def _stop_processes(
 def _has_crashed(paths: Paths) -> bool:
     """Return whether an agent that `flowctl up` started has ended without `flowctl down`."""
     recorded = local_daemons.recorded_daemons(paths)
-    return any(item.program == "agentd" and not local_daemons.is_alive(item) for item in recorded)
+    return any(
+        member.program == "agentd" and not local_daemons.is_alive(member) for member in recorded
+    )
 
 
 def _record_stop(session: Session) -> None:
@@ -221,7 +224,8 @@ def _stop(session: Session, members: list[local_daemons.Member]) -> None:
 def down(ctx: typer.Context, force: Interrupt = False) -> None:
     """Stop the daemons started by `flowctl up`; networks, queues and results are kept.
 
-    Workers whose agent has ended are stopped, too. Running calls finish first, however long they take.
+    Workers whose agent has ended are stopped, too. Running calls finish first, however long they
+    take.
     """
     session = session_of(ctx)
     paths = session.settings.paths
@@ -244,6 +248,7 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
     print_message(session.flags, f"stopped {', '.join(running)}")
     if killed:
         print_message(
-            session.flags, f"{', '.join(item.name for item in killed)} killed after the time limit"
+            session.flags,
+            f"{', '.join(member.name for member in killed)} killed after the time limit",
         )
         raise typer.Exit(exit_codes.PARTIAL)

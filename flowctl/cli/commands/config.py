@@ -47,6 +47,7 @@ def path(ctx: typer.Context) -> None:
 
 
 def _value(session: Session, name: str) -> str:
+    """Return a setting as text, without passwords."""
     value = getattr(session.settings, name)
     if isinstance(value, tuple):
         return " ".join(map(redact_url if name == "adaptors" else redact, value))

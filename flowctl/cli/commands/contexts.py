@@ -33,7 +33,7 @@ Name = Annotated[
 def ls(ctx: typer.Context) -> None:
     """List the contexts; a star marks the current one."""
     session = session_of(ctx)
-    found = contexts.list_contexts(session.own_settings)
+    known_contexts = contexts.list_contexts(session.own_settings)
     current = session.own_settings.context
     rows = tuple(
         (
@@ -44,7 +44,7 @@ def ls(ctx: typer.Context) -> None:
             "yes" if context.readonly else "-",
             "yes" if context.production else "-",
         )
-        for context in found
+        for context in known_contexts
     )
     columns = (
         Column("", key="current"),
@@ -55,9 +55,12 @@ def ls(ctx: typer.Context) -> None:
         Column("PRODUCTION", key="production"),
     )
     items = tuple(
-        contexts.document(context) | {"current": context.name == current} for context in found
+        contexts.document(context) | {"current": context.name == current}
+        for context in known_contexts
     )
-    table = Table("contexts", columns, rows, items, tuple(context.name for context in found))
+    table = Table(
+        "contexts", columns, rows, items, tuple(context.name for context in known_contexts)
+    )
     show_table(table, session.flags)
 
 
@@ -76,15 +79,16 @@ def show(
     """Show a context, or the current one and where it was selected."""
     session = session_of(ctx)
     settings = session.own_settings
-    found = contexts.find(settings, name or settings.context)
-    document = contexts.document(found) | {"current": found.name == settings.context}
+    context = contexts.find(settings, name or settings.context)
+    document = contexts.document(context) | {"current": context.name == settings.context}
     chosen = {} if name else {"chosen": settings.origin["context"]}
-    details = {**document, **chosen, "place": contexts.place(found)}
+    details = {**document, **chosen, "place": contexts.place(context)}
     pairs = tuple((key.replace("_", " "), _word(value)) for key, value in details.items() if value)
-    show_sheet(Sheet("context", found.name, pairs, {**document, **chosen}), session.flags)
+    show_sheet(Sheet("context", context.name, pairs, {**document, **chosen}), session.flags)
 
 
 def _word(value: object) -> str:
+    """Return a property of a context as text."""
     return "yes" if value is True else str(value)
 
 
@@ -103,7 +107,8 @@ def use(ctx: typer.Context, name: Name) -> None:
     name="add",
     epilog=(
         "flowctl context add test --home /srv/flowctl-test\n"
-        "flowctl context add prod --state @/run/secrets/state --broker @/run/secrets/broker --production"
+        "flowctl context add prod --state @/run/secrets/state "
+        "--broker @/run/secrets/broker --production"
     ),
 )
 def add(
@@ -139,7 +144,7 @@ def add(
     session = session_of(ctx)
     if state == broker == "-":
         raise InvalidInput("only one URL can be read from stdin", remedy="use @FILE for the other")
-    made = Context(
+    context = Context(
         name=name,
         home=_absolute(home),
         state=_check_url(state, "state"),
@@ -149,8 +154,8 @@ def add(
         production=production,
         theme=theme,
     )
-    contexts.add(session.own_settings, made, replace=replace)
-    show_done(session.flags, "context", name, f"context {name}: {contexts.place(made)}", {})
+    contexts.add(session.own_settings, context, replace=replace)
+    show_done(session.flags, "context", name, f"context {name}: {contexts.place(context)}", {})
     print_message(
         session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ..."
     )
@@ -177,10 +182,10 @@ def import_(
         text = sys.stdin.read()
     else:
         text = read_text(file)
-    found = contexts.read(text, "stdin" if file == "-" else file)
-    if name and len(found) > 1:
-        raise InvalidInput(f"--name needs a single context, but {len(found)} were given")
-    for context in found:
+    imported = contexts.read(text, "stdin" if file == "-" else file)
+    if name and len(imported) > 1:
+        raise InvalidInput(f"--name needs a single context, but {len(imported)} were given")
+    for context in imported:
         added = structs.replace(context, name=name or context.name)
         contexts.add(session.own_settings, added, replace=replace)
         sentence = f"context {added.name}: {contexts.place(added)}"
@@ -208,6 +213,7 @@ def _check_url(url: str, what: str) -> str:
     if redact(url) != url:
         raise InvalidInput(
             f"the {what} URL contains a password, which other users can see on a command line",
-            remedy=f"use --{what} - to read it from stdin, or --{what} @FILE to read it from a file",
+            remedy=f"use --{what} - to read it from stdin, "
+            f"or --{what} @FILE to read it from a file",
         )
     return url

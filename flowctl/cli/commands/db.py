@@ -52,13 +52,13 @@ def migrate(ctx: typer.Context) -> None:
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:
-        found, required = database.schema_versions(control)
-        if 0 < found < required:
+        present, required = database.schema_versions(control)
+        if 0 < present < required:
             print_message(session.flags, database.CLIENTS_FIRST)
-        done = database.migrate(control)
+        applied = database.migrate(control)
         addresses.known_addresses(control)  # shares those that an earlier release listed only here
-    message = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
-    _show_result(session.flags, message, {"migrated": done})
+    message = f"migrated: {', '.join(applied)}" if applied else "nothing to migrate"
+    _show_result(session.flags, message, {"migrated": applied})
     for other in distribution.conflicting_distributions():
         print_message(
             session.flags,
@@ -72,8 +72,10 @@ def check(ctx: typer.Context) -> None:
     session = session_of(ctx)
     with _open_unchecked(session) as control:
         message = database.check(control)
-        found, required = database.schema_versions(control)
-    _show_result(session.flags, f"{message}, schema {found}", {"schema": found, "wanted": required})
+        present, required = database.schema_versions(control)
+    _show_result(
+        session.flags, f"{message}, schema {present}", {"schema": present, "wanted": required}
+    )
 
 
 @app.command(name="json", epilog="flowctl db json --out dump.json")
@@ -81,7 +83,9 @@ def as_json(
     ctx: typer.Context,
     out: Annotated[str, typer.Option("--out", help="Write to this file instead of stdout.")] = "",
 ) -> None:
-    """Print all tables as a JSON document for other programs; to back up or move them, use `dump`."""
+    """Print all tables as a JSON document for other programs; to back up or move them, use
+    `dump`.
+    """
     session = session_of(ctx)
     with session.control() as control:
         document = {
@@ -98,7 +102,8 @@ def as_json(
 
 @app.command(
     name="dump",
-    epilog="flowctl db dump | gzip > flowctl.dump.gz\nflowctl db dump | flowctl --context servers db load",
+    epilog="flowctl db dump | gzip > flowctl.dump.gz\n"
+    "flowctl db dump | flowctl --context servers db load",
 )
 def dump(
     ctx: typer.Context,
@@ -106,8 +111,9 @@ def dump(
 ) -> None:
     """Write all tables as a dump for `flowctl db load`.
 
-    The dump is a consistent snapshot, even while the cluster runs. Before you move a cluster, stop its
-    daemons, because later changes are not included. Neither are messages in queues, which the broker stores.
+    The dump is a consistent snapshot, even while the cluster runs. Before you move a cluster, stop
+    its daemons, because later changes are not included. Neither are messages in queues, which the
+    broker stores.
     """
     session = session_of(ctx)
     if not out and sys.stdout.isatty():
@@ -155,7 +161,10 @@ def load(
     ):
         rows = database.load_dump(control, lines, name)
         missing = missing_credentials.warnings(control)
-    message = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
+    message = (
+        f"{sum(rows.values()):,} rows loaded: "
+        f"{plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
+    )
     _show_result(session.flags, message, {"loaded": rows})
     for warning in missing:
         print_message(session.flags, f"warning: {warning}")

@@ -59,7 +59,9 @@ def delete(
         ),
     ] = "",
 ) -> None:
-    """Delete networks, processors, sockets, plugs, deployments, agents, schedulers or recorded calls."""
+    """Delete networks, processors, sockets, plugs, deployments, agents, schedulers or recorded
+    calls.
+    """
     session = session_of(ctx)
     targets = address(what)
     with session.control() as control:
@@ -77,23 +79,23 @@ def delete(
             operations.find("delete", kind)
         by_name = {f"{kind}/{name}": (kind, name) for kind, name in targets}
 
-        def one(word: str) -> None:
-            deletion = deletions.prepare(control, *by_name[word], purge=purge, force=force)
+        def delete_object(target: str) -> None:
+            deletion = deletions.prepare(control, *by_name[target], purge=purge, force=force)
             _confirm(control, session, deletion, yes=yes)
             for sentence in deletion.carry_out():
                 print_message(session.flags, sentence)
             if is_for_programs(session.flags):
-                show_done(session.flags, *by_name[word], "", {"done": "deleted"})
+                show_done(session.flags, *by_name[target], "", {"done": "deleted"})
 
-        for_each(list(by_name), one)
+        for_each(list(by_name), delete_object)
 
 
 def _confirm(
     control: Control, session: Session, deletion: deletions.Deletion, *, yes: bool
 ) -> None:
     if deletion.plan and not yes:
-        found = recipes.with_affected(control, deletion.plan)
-        write_stderr(plan_text(found.changes, found.waiting, found.affected))
+        plan = recipes.with_affected(control, deletion.plan)
+        write_stderr(plan_text(plan.changes, plan.waiting, plan.affected))
     for warning in deletion.warnings:
         print_message(session.flags, f"warning: {warning}")
     session.confirm(f"Delete {deletion.subject}?", yes=yes)

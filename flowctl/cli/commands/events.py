@@ -78,16 +78,16 @@ def events(
             if name:  # a deleted object still has events; an unknown name is an error
                 kinds.sheet(control, kind, name)
 
-        def view(found: Sequence[Event]) -> Table:
-            return events_view(found, control.clock.now())
+        def view(page: Sequence[Event]) -> Table:
+            return events_view(page, control.clock.now())
 
         if is_whole(ctx, session.flags, "limit"):
             show_whole(tables(service.pages(control, which), view), session.flags, check)
             return
-        found = service.newest(control, which, limit)
-        if not found:
+        newest = service.newest(control, which, limit)
+        if not newest:
             check()
-        show_table(view(found), session.flags)
+        show_table(view(newest), session.flags)
 
 
 @listen_app.command(name="listen", epilog=("flowctl listen\nflowctl listen price.log --since 10m"))
@@ -97,7 +97,8 @@ def listen(
         list[str] | None,
         typer.Argument(
             metavar="[CHANNEL]...",
-            help="PROCESSOR, PROCESSOR.TOPIC, or TOPIC for all processors; topics: task, log, data, state.",
+            help="PROCESSOR, PROCESSOR.TOPIC, or TOPIC for all processors; topics: "
+            "task, log, data, state.",
             autocompletion=complete_processor,
         ),
     ] = None,
@@ -130,13 +131,14 @@ def _listen(
     if since or not limit:
         after = _begin(control, since)
     else:
-        found, after = stream.newest(control, event_filter, limit)
-        _print_events(session.flags, (document for _, document in found))
+        newest, after = stream.newest(control, event_filter, limit)
+        _print_events(session.flags, (document for _, document in newest))
     for documents in stream.follow(control, after, event_filter):
         _print_events(session.flags, documents)
 
 
 def _begin(control: Control, since: str) -> Mark:
+    """Return the position in the stream for `--since`, which is an event ID or a time."""
     if _MARK.fullmatch(since):
         return parse_mark(since)
     return stream.begin(control, moment(since, control.clock.now()))

@@ -38,11 +38,11 @@ def explain(
         keys, rows = _TABLES[path]
         show_table(values_table(path, keys, rows), session.flags)
         return
-    found = find(describe(), [part for part in path.split(".") if part])
+    schema = find(describe(), [part for part in path.split(".") if part])
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
-        emit("".join(f"{line}\n" for line in _lines(path or "recipe", found)))
+        emit("".join(f"{line}\n" for line in _lines(path or "recipe", schema)))
     else:
-        show_document(found, session.flags)
+        show_document(schema, session.flags)
 
 
 _KIND_MEANINGS = {
@@ -96,30 +96,36 @@ def find(schema: dict[str, Any], parts: list[str]) -> dict[str, Any]:
 
 def _keys(schema: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return the keys of a schema, including those in lists, alternatives and maps."""
-    found: dict[str, dict[str, Any]] = dict(schema.get("properties", {}))
+    keys: dict[str, dict[str, Any]] = dict(schema.get("properties", {}))
     inner = [schema.get("additionalProperties"), schema.get("items")]
     inner += [*schema.get("oneOf", []), *schema.get("anyOf", [])]
-    for item in inner:
-        if isinstance(item, dict):
-            found = _keys(item) | found
-    return found
+    for nested in inner:
+        if isinstance(nested, dict):
+            keys = _keys(nested) | keys
+    return keys
 
 
 def _lines(path: str, schema: dict[str, Any]) -> Iterator[str]:
+    """Yield the lines that explain a key and list the keys inside it."""
     yield path + (f"  ({_type(schema)})" if _type(schema) else "")
     if schema.get("description"):
         yield f"  {schema['description']}"
-    keys = {key: item for key, item in _keys(schema).items() if not item.get("deprecated")}
+    keys = {
+        key: key_schema
+        for key, key_schema in _keys(schema).items()
+        if not key_schema.get("deprecated")
+    }
     width = max((len(key) for key in keys), default=0) + 2
     if keys:
         yield ""
-    for key, item in keys.items():
-        default = f" [{item['default']}]" if "default" in item else ""
-        yield f"  {key:<{width}}{item.get('description', '')}{default}"
+    for key, key_schema in keys.items():
+        default = f" [{key_schema['default']}]" if "default" in key_schema else ""
+        yield f"  {key:<{width}}{key_schema.get('description', '')}{default}"
 
 
 def _type(schema: dict[str, Any]) -> str:
+    """Return the type or the choices of a schema as text."""
     if "enum" in schema:
-        return " | ".join(str(item) for item in schema["enum"])
+        return " | ".join(str(choice) for choice in schema["enum"])
     kind = schema.get("type", "")
     return " or ".join(kind) if isinstance(kind, list) else str(kind)

@@ -35,11 +35,12 @@ def find(
     """Find runs by tags and idempotency keys, and show where each is now.
 
     Senders give tags with --tag, and the key `tags` of a socket takes them from inputs. Values must
-    match exactly. Runs that are still queued or delayed are found, too. Without a match, the exit code is 4.
+    match exactly. Runs that are still queued or delayed are found, too. Without a match, the exit
+    code is 4.
     """
     session = session_of(ctx)
     chosen = selector(terms)
     with session.control() as control:
-        if not (found := search.find(control, chosen, rows + 1)):
+        if not (runs := search.find(control, chosen, rows + 1)):
             raise no_match(control, CallFilter(tags=chosen))
-        show_table(found_runs(found, rows, control.clock.now()), session.flags)
+        show_table(found_runs(runs, rows, control.clock.now()), session.flags)

@@ -40,9 +40,9 @@ def gate_ls(ctx: typer.Context) -> None:
     """List gates with their number of waiting messages."""
     session = session_of(ctx)
     with session.control() as control:
-        if not (found := gates_and_data.gates(control)):
+        if not (gates := gates_and_data.gates(control)):
             refuse_unknown(control)
-        show_table(views.gates(found, control.clock.now()), session.flags)
+        show_table(views.gates(gates, control.clock.now()), session.flags)
 
 
 @gate_app.command(name="show", epilog="flowctl gate show approval")
@@ -77,16 +77,16 @@ def gate_close(ctx: typer.Context, gate: Gates) -> None:
 
 def _set(ctx: typer.Context, gates: list[str], *, closed: bool) -> None:
     session = session_of(ctx)
-    word = "closed" if closed else "open"
+    state = "closed" if closed else "open"
     with session.control() as control:
 
-        def one(name: str) -> None:
-            found = gates_and_data.set_gate(control, name, closed=closed)
-            idle = "" if closed else health.unserved_reason(control, found.network, found.name)
-            message = f"gate {found.name} is {word}" + (f", but {idle}" if idle else "")
-            show_done(session.flags, "gate", found.name, message, {"gate": word})
+        def set_gate(name: str) -> None:
+            gate = gates_and_data.set_gate(control, name, closed=closed)
+            idle = "" if closed else health.unserved_reason(control, gate.network, gate.name)
+            message = f"gate {gate.name} is {state}" + (f", but {idle}" if idle else "")
+            show_done(session.flags, "gate", gate.name, message, {"gate": state})
 
-        for_each(gates, one)
+        for_each(gates, set_gate)
 
 
 @data_app.command(name="emit", epilog=("flowctl data emit prices\nflowctl data emit prices euro"))
@@ -102,8 +102,8 @@ def emit(
     with session.control() as control:
         sent = [{"id": call} for call in gates_and_data.emit(control, processor, name)]
         show_items("sent", sent, session.flags)
-        found = processors.find(control, processor)
-        if idle := health.unserved_reason(control, found.network, found.name):
+        record = processors.find(control, processor)
+        if idle := health.unserved_reason(control, record.network, record.name):
             print_message(session.flags, f"not processed yet: {idle}")
 
 
@@ -112,8 +112,8 @@ def data_ls(ctx: typer.Context, processor: Data) -> None:
     """List the objects of a data processor, including objects of its module without a socket."""
     session = session_of(ctx)
     with session.control() as control:
-        found = gates_and_data.objects(control, processor)
-        show_table(views.objects(found, control.clock.now()), session.flags)
+        objects = gates_and_data.objects(control, processor)
+        show_table(views.objects(objects, control.clock.now()), session.flags)
 
 
 @data_app.command(

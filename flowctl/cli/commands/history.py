@@ -63,8 +63,8 @@ def history(
             return
         who = control.who if mine else ""
         if is_whole(ctx, session.flags, "limit"):
-            found = change_log.pages(control, who=who)
-            show_pages(tables(found, lambda some: history_view(some, now)), session.flags)
+            pages = change_log.pages(control, who=who)
+            show_pages(tables(pages, lambda page: history_view(page, now)), session.flags)
             return
         show_table(
             history_view(change_log.history(control, who=who, limit=limit), now), session.flags
@@ -98,8 +98,11 @@ def _show_entries(session: Session, control: Control, entries: list[Entry], done
                 session.flags,
                 f"change {entry.id} {done}: {entry.action}, {service.effect(control, entry)}",
             )
-        for name in [d.name for entry in entries for d in entry.differences if d.kind == "serving"]:
-            print_message(session.flags, fleet.describe_effect(fleet.agent(control, name)))
+        for entry in entries:
+            for difference in entry.differences:
+                if difference.kind == "serving":
+                    agent = fleet.agent(control, difference.name)
+                    print_message(session.flags, fleet.describe_effect(agent))
     else:
         numbers = (str(entry.id) for entry in entries)
         show_object(done, {"items": builtin(entries)}, session.flags, numbers)

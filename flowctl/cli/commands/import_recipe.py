@@ -43,17 +43,17 @@ def import_(
     """
     flags = session_of(ctx).flags
     is_file = bool(output) and output not in set(OutputFormat)
-    found = recipes.convert(file, stdin=read_stdin() if file == "-" else b"")
+    converted = recipes.convert(file, stdin=read_stdin() if file == "-" else b"")
     source = "stdin" if file == "-" else file
     if is_file:
         if file != "-" and Path(output).exists() and Path(output).samefile(file):
             raise InvalidInput(f"{output} is the description itself", remedy="name another file")
-        save(output, found.text.encode())
+        save(output, converted.text.encode())
     elif output in (OutputFormat.JSON, OutputFormat.JSONL):
-        show_document(recipes.document(found.text), replace(flags, output=OutputFormat(output)))
+        show_document(recipes.document(converted.text), replace(flags, output=OutputFormat(output)))
     else:
-        emit(found.text)
-    for remark in found.remarks:
+        emit(converted.text)
+    for remark in converted.remarks:
         print_message(flags, f"{source}:{remark}")
     if is_file:
         print_message(flags, f"recipe saved; next: flowctl plan {output}")

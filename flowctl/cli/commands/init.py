@@ -32,19 +32,20 @@ def init(
     """
     flags = session_of(ctx).flags
     root = Path(directory).resolve()
-    made = projects.init(root)
-    emit("".join(f"created {os.path.relpath(file)}\n" for file in made.files))
-    if not made.files:
-        print_message(flags, f"nothing to add: the project has {made.app.place}")
-    source = " -o pythonpath=src" * (made.app.folder == root / "src")
-    steps = {
-        f"cd {shlex.quote(directory)}" * (root != Path.cwd()): "",
-        made.install: "list it among the dependencies of the project",
-        "pip install pytest" * (not find_spec("pytest")): "",
-        f"python -m pytest{source}": "run the tests",
-        "flowctl dev": "run the tasks, and apply each saved change",
-    }
-    steps.pop("", None)
+    project = projects.init(root)
+    emit("".join(f"created {os.path.relpath(file)}\n" for file in project.files))
+    if not project.files:
+        print_message(flags, f"nothing to add: the project has {project.app.place}")
+    source = " -o pythonpath=src" if project.app.folder == root / "src" else ""
+    steps: dict[str, str] = {}
+    if root != Path.cwd():
+        steps[f"cd {shlex.quote(directory)}"] = ""
+    if project.install:
+        steps[project.install] = "list it among the dependencies of the project"
+    if not find_spec("pytest"):
+        steps["pip install pytest"] = ""
+    steps[f"python -m pytest{source}"] = "run the tests"
+    steps["flowctl dev"] = "run the tasks, and apply each saved change"
     width = max(map(len, steps))
     lines = [f"  {step:<{width}}  # {why}" if why else f"  {step}" for step, why in steps.items()]
     print_message(flags, "\n".join(["next:", *lines]))

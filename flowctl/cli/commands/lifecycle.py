@@ -38,7 +38,8 @@ _Pausable = Annotated[
     list[str],
     typer.Argument(
         metavar="NAME...",
-        help="Names of processors, or of tasks as PROCESSOR.SOCKET; or `network` and names: all processors of these networks.",
+        help="Names of processors, or of tasks as PROCESSOR.SOCKET; or `network` and names: "
+        "all processors of these networks.",
         autocompletion=complete_pausable,
     ),
 ]
@@ -46,17 +47,23 @@ _PAUSING = ("pause", "resume")
 """The operations that also apply to single sockets."""
 
 
-def _resume_message(found: Processor, now: str) -> str:
-    return f"{now}; still paused: {first_of(found.paused_sockets)}" if found.paused_sockets else now
+def _resume_message(processor: Processor, now: str) -> str:
+    return (
+        f"{now}; still paused: {first_of(processor.paused_sockets)}"
+        if processor.paused_sockets
+        else now
+    )
 
 
-def _state(_found: Processor, now: str) -> str:
+def _state(_processor: Processor, now: str) -> str:
     return now
 
 
-def _restart_message(found: Processor, now: str) -> str:
-    commit = f" with commit {found.spec.source.commit[:12]}" if found.spec.source.commit else ""
-    return f"{found.name} is restarting{commit}" if _keeps_workers(found) else now
+def _restart_message(processor: Processor, now: str) -> str:
+    commit = (
+        f" with commit {processor.spec.source.commit[:12]}" if processor.spec.source.commit else ""
+    )
+    return f"{processor.name} is restarting{commit}" if _keeps_workers(processor) else now
 
 
 def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Typer:
@@ -96,9 +103,9 @@ def _verb(verb: str, example: str, text: str, done: Done = _state) -> typer.Type
     ) -> None:
         request(ctx, names, wait, timeout, False)
 
-    command = (
-        run_ending if verb in running_calls.ENDING else run_pausing if verb in _PAUSING else run
-    )
+    command: Callable[..., None] = run_pausing if verb in _PAUSING else run
+    if verb in running_calls.ENDING:
+        command = run_ending
     app.command(name=verb, epilog=example, help=text)(command)
     return app
 
@@ -112,13 +119,16 @@ start_app = _verb(
 stop_app = _verb(
     "stop",
     "flowctl stop price parse\nflowctl stop network shop --wait",
-    "Stop processors.\n\nRunning calls finish first, however long they take; queues keep incoming messages.",
+    "Stop processors.\n\n"
+    "Running calls finish first, however long they take; queues keep incoming messages.",
 )
 pause_app = _verb(
     "pause",
     "flowctl pause tasks.charge\nflowctl pause network shop",
-    "Pause processors or single tasks: their workers keep running but start no new calls of them.\n\n"
-    "Running calls finish, and all others wait. A task stays paused until it is resumed by its own name.",
+    "Pause processors or single tasks: their workers keep running but start no new calls of them.\n"
+    "\n"
+    "Running calls finish, and all others wait. "
+    "A task stays paused until it is resumed by its own name.",
 )
 resume_app = _verb(
     "resume",
@@ -130,7 +140,8 @@ restart_app = _verb(
     "restart",
     "flowctl restart price --wait --timeout 5m\nflowctl restart network shop",
     "Restart the workers of processors after their running calls.\n\n"
-    "A processor with a git branch as its source also gets the latest commit, if you may change code.",
+    "A processor with a git branch as its source also gets the latest commit, "
+    "if you may change code.",
     _restart_message,
 )
 scale_app = command_app()
@@ -161,9 +172,9 @@ def scale(
     if len(targets) < len(amounts):
         raise InvalidInput("a processor is given twice", remedy="give each processor once")
 
-    def describe_result(found: Processor, now: str) -> str:
-        message = f"{found.name} scaled to concurrency {found.spec.concurrency}"
-        return message if _keeps_workers(found) else f"{message}; {now}"
+    def describe_result(processor: Processor, now: str) -> str:
+        message = f"{processor.name} scaled to concurrency {processor.spec.concurrency}"
+        return message if _keeps_workers(processor) else f"{message}; {now}"
 
     _act(ctx, list(targets), "scale", describe_result, wait=wait, timeout=timeout, amounts=targets)
 
@@ -181,26 +192,29 @@ def kill(
 ) -> None:
     """Kill workers with SIGKILL.
 
-    Their agents start replacements immediately, which run the interrupted calls again. A worker that
-    waits for its calls in order to stop or restart first gives them five seconds to clean up.
+    Their agents start replacements immediately, which run the interrupted calls again. A worker
+    that waits for its calls in order to stop or restart first gives them five seconds to clean up.
     """
     session = session_of(ctx)
     operation = operations.find("kill", "worker")
     names = [name.removeprefix("worker/") for name in names]
     with session.control() as control:
-        if found := existing_names(names, partial(fleet.worker, control)):
-            question = f"Kill {', '.join(found)}? Their running calls start again on other workers."
+        if existing := existing_names(names, partial(fleet.worker, control)):
+            question = (
+                f"Kill {', '.join(existing)}? Their running calls start again on other workers."
+            )
             session.confirm(question, yes=yes)
 
-        def one(name: str) -> None:
-            found: Worker = operation.run(control, name, "")
-            message = f"worker {name}: requested agent {found.agent} to kill process {found.pid}"
-            show_done(session.flags, "worker", name, message, builtin(found))
+        def kill_worker(name: str) -> None:
+            worker: Worker = operation.run(control, name, "")
+            message = f"worker {name}: requested agent {worker.agent} to kill process {worker.pid}"
+            show_done(session.flags, "worker", name, message, builtin(worker))
 
-        for_each(names, one)
+        for_each(names, kill_worker)
 
 
 def _amount(text: str) -> tuple[str, str]:
+    """Parse `PROCESSOR=N`."""
     name, equals, amount = text.partition("=")
     if not equals or not name or not amount:
         raise InvalidInput(
@@ -224,6 +238,7 @@ def _act(
     force: bool = False,
     amounts: Mapping[str, str] = {},
 ) -> None:
+    """Apply an operation to processors or sockets, report each, and wait if requested."""
     operation = operations.find(verb, "processor")
     session = session_of(ctx)
     names = _without_kind(verb, names)
@@ -233,28 +248,28 @@ def _act(
         sockets: list[Socket] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
-        def one(name: str) -> None:
+        def change(name: str) -> None:
             if verb in _PAUSING and (socket := socket_address(control, verb, _bare(name))):
                 sockets.append(request_socket(session, control, verb, socket))
                 return
             run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
-            found: Processor = (
+            processor: Processor = (
                 running_calls.run_and_interrupt(control, "processor", _bare(name), run)
                 if force
                 else run()
             )
-            changed.append(found)
-            now = health.check_progress(control, found.network, found.name).sentence
-            sentence = f"processor {done(found, now)}"
-            (shown,) = locks.with_locks(control, [found])
-            show_done(session.flags, "processor", found.name, sentence, builtin(shown))
+            changed.append(processor)
+            now = health.check_progress(control, processor.network, processor.name).sentence
+            sentence = f"processor {done(processor, now)}"
+            (shown,) = locks.with_locks(control, [processor])
+            show_done(session.flags, "processor", processor.name, sentence, builtin(shown))
             if awaited := running_calls.describe_awaited(
                 control, verb, "processor", _bare(name), force=force
             ):
                 print_message(session.flags, awaited)
 
         try:
-            for_each(names, one)
+            for_each(names, change)
         finally:
             if wait and changed:
                 _wait(session, control, changed, since, limit)
@@ -278,7 +293,7 @@ def _wait(
 ) -> None:
     outcome = health.await_processors(
         control,
-        [(item.network, item.name) for item in changed],
+        [(processor.network, processor.name) for processor in changed],
         since=since,
         timeout=limit,
         on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
@@ -291,15 +306,15 @@ def _agents(names: list[str]) -> list[str]:
     head = names[0].partition("/")[0]
     if not is_kind(head) or kind_of(head) != "agent" or names == [head]:
         return []
-    found = address(names)
-    if any(kind != "agent" for kind, _ in found):
+    targets = address(names)
+    if any(kind != "agent" for kind, _ in targets):
         raise InvalidInput(
             "agents cannot be combined with others", remedy="use one command for each"
         )
-    return [name for _, name in found]
+    return [name for _, name in targets]
 
 
-def _bare(word: str) -> str:
+def _bare(name: str) -> str:
     """Return the address of a processor without a leading kind."""
-    head, slash, rest = word.partition("/")
-    return rest if slash and head in ("processor", "processors", "proc", "procs") else word
+    head, slash, rest = name.partition("/")
+    return rest if slash and head in ("processor", "processors", "proc", "procs") else name

@@ -40,7 +40,8 @@ def lock(
         str, typer.Option("--reason", help="Reason, shown to everyone whose change is refused.")
     ] = "",
 ) -> None:
-    """Lock processors or networks: only you and administrators can change them until you unlock them.
+    """Lock processors or networks: only you and administrators can change them until you unlock
+    them.
 
     Others cannot apply, update, scale, start, stop, pause, restart, purge or delete them. Calls and
     messages are not affected. The lock of a network covers everything in it.
@@ -48,12 +49,12 @@ def lock(
     session = session_of(ctx)
     with session.control() as control:
 
-        def one(word: str) -> None:
-            kind, name = _target(word, "lock")
-            made = locks.lock(control, kind, name, reason)
-            show_done(session.flags, kind, name, f"{made.object} locked", builtin(made))
+        def lock_object(target: str) -> None:
+            kind, name = _target(target, "lock")
+            new_lock = locks.lock(control, kind, name, reason)
+            show_done(session.flags, kind, name, f"{new_lock.object} locked", builtin(new_lock))
 
-        for_each(_words(what), one)
+        for_each(_words(what), lock_object)
 
 
 @unlock_app.command(
@@ -75,20 +76,20 @@ def unlock(
     session = session_of(ctx)
     with session.control() as control:
 
-        def one(word: str) -> None:
-            kind, name = _target(word, "unlock")
-            had = locks.unlock(control, kind, name, force=force)
+        def unlock_object(target: str) -> None:
+            kind, name = _target(target, "unlock")
+            old_lock = locks.unlock(control, kind, name, force=force)
             message = (
-                f"{kind} {name} unlocked, was {had.sentence}"
-                if had
+                f"{kind} {name} unlocked, was {old_lock.sentence}"
+                if old_lock
                 else f"{kind} {name} is not locked"
             )
-            if had:
-                show_done(session.flags, kind, name, message, builtin(had))
+            if old_lock:
+                show_done(session.flags, kind, name, message, builtin(old_lock))
             else:
                 print_message(session.flags, message)
 
-        for_each(_words(what), one)
+        for_each(_words(what), unlock_object)
 
 
 def _words(what: list[str]) -> list[str]:
@@ -96,8 +97,9 @@ def _words(what: list[str]) -> list[str]:
     return [f"{kind}/{name}" for kind, name in address(what)]
 
 
-def _target(word: str, verb: str) -> tuple[str, str]:
-    kind, _, name = word.partition("/")
+def _target(target: str, verb: str) -> tuple[str, str]:
+    """Split `KIND/NAME`; the name is required."""
+    kind, _, name = target.partition("/")
     if not name:
         raise InvalidInput(f"which {kind}?", remedy=f"flowctl {verb} {kind} NAME")
     return kind, name

@@ -116,11 +116,11 @@ def _show(
     read = service.read(control, log_filter, others=others)
     if error := service.unknown_name_error(control, log_filter.names, read):
         raise error
-    found = list(near.take(read))
+    lines = list(near.take(read))
     if flags.output is OutputFormat.CSV:
-        emit_csv(tables.header(_KEYS) * flags.headers)
-    print_lines(flags, found[-limit:] if limit else found, follow=follow)
-    if not found and not follow:
+        emit_csv(tables.header(_KEYS) if flags.headers else "")
+    print_lines(flags, lines[-limit:] if limit else lines, follow=follow)
+    if not lines and not follow:
         print_message(flags, "no matching lines")
     if follow:
         more = partial(_others, control, hosts, flags, set(unread))
@@ -131,7 +131,10 @@ def _show(
 def _others(
     control: Control, hosts: remote_logs.HostLogs, flags: Flags, named: set[str]
 ) -> tuple[service.Line, ...]:
-    """Return new lines of other hosts; report dropped ones, and missing agents that are not yet in `named`."""
+    """Return new lines of other hosts.
+
+    Reports dropped lines, and missing agents that are not yet in `named`.
+    """
     piece = hosts.take(control)
     for name in sorted(set(piece.unread) - named):
         print_message(flags, hosts.why_missing(name))
@@ -141,9 +144,9 @@ def _others(
     return piece.lines
 
 
-def print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
+def print_lines(flags: Flags, entries: Sequence[service.Line | None], *, follow: bool) -> None:
     """Write lines; None marks a gap between two matches."""
-    lines = [line for line in found if line is not None]
+    lines = [line for line in entries if line is not None]
     if flags.output in (OutputFormat.JSON, OutputFormat.YAML) and not follow:
         show_object("logs", {"items": builtin(lines)}, flags)
     elif flags.output in (OutputFormat.JSON, OutputFormat.YAML, OutputFormat.JSONL):
@@ -152,7 +155,7 @@ def print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: b
         emit_csv(tables.rows(map(builtin, lines), _KEYS))
     else:
         width = min(32, max((len(line.source) for line in lines), default=0))
-        emit("".join(_text(line, width) if line else "--\n" for line in found))
+        emit("".join(_text(line, width) if line else "--\n" for line in entries))
     sys.stdout.flush()
 
 

@@ -29,27 +29,28 @@ def request_networks(
         changed: list[str] = []
         since = health.before(control) if wait else health.NOTHING_BEFORE
 
-        def one(name: str) -> None:
+        def request(name: str) -> None:
             run = partial(operation.run, control, name, "")
-            done: Requested = (
+            requested: Requested = (
                 running_calls.run_and_interrupt(control, "network", name, run) if force else run()
             )
             changed.append(name)
             document = {
-                "processors": [builtin(item) for item in done.processors],
-                "unchanged": [item.name for item in done.left],
+                "processors": [builtin(processor) for processor in requested.processors],
+                "unchanged": [processor.name for processor in requested.left],
             }
-            show_done(session.flags, "network", name, done.sentence(name, verb), document)
+            show_done(session.flags, "network", name, requested.sentence(name, verb), document)
             if awaited := running_calls.describe_awaited(
                 control, verb, "network", name, force=force
             ):
                 print_message(session.flags, awaited)
 
         try:
-            for_each(names, one)
+            for_each(names, request)
         finally:
-            for name in changed if wait else ():
-                await_network(session, control, name, since, limit)
+            if wait:
+                for name in changed:
+                    await_network(session, control, name, since, limit)
 
 
 def await_network(

@@ -82,25 +82,27 @@ def peek(
     ] = False,
     offset: Annotated[int, typer.Option("--offset", min=0, help="Number of messages to skip.")] = 0,
 ) -> None:
-    """Show the messages in a queue, held ones first and delayed ones last, without removing them."""
+    """Show the messages in a queue, held ones first and delayed ones last, without removing
+    them.
+    """
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
         if is_whole(ctx, session.flags, "limit", "offset"):
             pages = tables(
                 queues.browse(control, name),
-                lambda some: messages(some, control.clock.now(), is_page=True),
+                lambda page: messages(page, control.clock.now(), is_page=True),
             )
             show_pages(pages, session.flags)
             return
-        found = queues.peek(control, name, limit=limit, offset=offset)
-        if found and (why := blocked_messages.reason(control, name)):
+        peeked = queues.peek(control, name, limit=limit, offset=offset)
+        if peeked and (why := blocked_messages.reason(control, name)):
             print_message(session.flags, f"{name} is waiting: {why}")
         if full and session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-            for message in found:
+            for message in peeked:
                 emit(f"{message.id}  {message.content_type}\n{pretty(message)}\n\n")
             return
-        show_table(messages(found, control.clock.now()), session.flags)
+        show_table(messages(peeked, control.clock.now()), session.flags)
 
 
 @app.command(name="purge", epilog="flowctl queue purge price.total")
@@ -111,7 +113,8 @@ def purge(
     yes: Yes = False,
     for_good: ForGood = False,
 ) -> None:
-    """Move all messages of a queue, also held and delayed ones, to the trash; `flowctl undo` restores them.
+    """Move all messages of a queue, also held and delayed ones, to the trash; `flowctl undo`
+    restores them.
 
     On RabbitMQ, moving a million messages takes minutes; deleting them with --for-good is instant.
     """
@@ -130,8 +133,8 @@ def purge(
         if received := queues.count_received(control, name):
             print_message(
                 session.flags,
-                f"warning: workers have already received {plural(received, 'message')}, which a purge does not"
-                " remove; pause the processor first, or use `flowctl cancel`",
+                f"warning: workers have already received {plural(received, 'message')}, "
+                "which a purge does not remove; pause the processor first, or use `flowctl cancel`",
             )
 
 
@@ -166,11 +169,11 @@ def trash(
     """List purged messages that can still be restored."""
     session = session_of(ctx)
     with session.control() as control:
-        found = bins.list_trash(control)
+        trashed = bins.list_trash(control)
         if not empty:
-            show_table(queue_table(found, control.clock.now()), session.flags)
+            show_table(queue_table(trashed, control.clock.now()), session.flags)
             return
-        waiting = sum(row.total for row in found)
+        waiting = sum(row.total for row in trashed)
         session.confirm(f"Permanently delete {plural(waiting, 'message')}?", yes=yes)
         print_message(
             session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash"

@@ -123,8 +123,8 @@ def plan(
 ) -> None:
     """Show what applying a recipe would change, without changing it.
 
-    With --against, the exit code is 13 if results differ or calls fail now, and 14 if functions change
-    but too little could be compared. Nothing is sent on or recorded.
+    With --against, the exit code is 13 if results differ or calls fail now, and 14 if functions
+    change but too little could be compared. Nothing is sent on or recorded.
     """
     session = session_of(ctx)
     # An empty period, as from an unset variable, must not let a pipeline pass.
@@ -132,29 +132,35 @@ def plan(
         is_given(ctx, "against") or socket or timeout or sample is not None
     ):
         raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
-    found = _read(session, place, file, celery, django)
+    parsed = _read(session, place, file, celery, django)
     with session.control() as control:
-        plans = rollouts.with_canaries(control, applying.plan(control, found), canary)
+        plans = rollouts.with_canaries(control, applying.plan(control, parsed), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
-        plans = [recipes.with_affected(control, item) for item in plans]
+        plans = [recipes.with_affected(control, planned) for planned in plans]
         warn(session, plans)
         compared = []
         if since := moment(against, control.clock.now()):
-            compared = _compare(session, control, found, plans, since, socket, sample, timeout)
+            compared = _compare(session, control, parsed, plans, since, socket, sample, timeout)
     show_plans(session, plans, compared)
     if out:
         save(out, recipes.save(plans))
         option = f" --canary {canary}" if canary else ""
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
-    if failed := {item.conclusion.value for item in compared if not item.passed}:
+    if failed := {comparison.conclusion.value for comparison in compared if not comparison.passed}:
         raise typer.Exit(exit_codes.DIFFERENT if "different" in failed else exit_codes.UNTRIED)
     _leave(plans, exit_code=exit_code)
 
 
 def _compare(
-    session: Session, control: Control, found: Sequence[recipes.Recipe], plans: Sequence[Plan],
-    since: datetime, sockets: Sequence[str] | None, sample: int | None, timeout: str,
-) -> list[Comparison]:  # fmt: skip
+    session: Session,
+    control: Control,
+    parsed: Sequence[recipes.Recipe],
+    plans: Sequence[Plan],
+    since: datetime,
+    sockets: Sequence[str] | None,
+    sample: int | None,
+    timeout: str,
+) -> list[Comparison]:
     from flowctl.cli.frame.progress import Progressing
     from flowctl.services.local import comparisons
 
@@ -168,7 +174,7 @@ def _compare(
             seconds=seconds(timeout) or comparisons.Request.seconds,
             on_progress=progress.show,
         )
-        return comparisons.compare(control, found, plans, request)
+        return comparisons.compare(control, parsed, plans, request)
 
 
 @diff_app.command(
@@ -197,8 +203,8 @@ def diff(
 ) -> None:
     """Compare the live network with a recipe or with an earlier version, as a unified diff.
 
-    With a recipe, the diff shows what `flowctl apply` would change; with a version, what was changed
-    since then. A file takes precedence over a version of the same name.
+    With a recipe, the diff shows what `flowctl apply` would change; with a version, what was
+    changed since then. A file takes precedence over a version of the same name.
     """
     session = session_of(ctx)
     is_version = not file and versions.is_address(place) and not Path(place).exists()
@@ -207,17 +213,17 @@ def diff(
             f'cannot compare a recipe with "{version}"',
             remedy="give one recipe, or two versions such as shop@12 shop@15",
         )
-    found = [] if is_version else _read(session, place, file, celery, django)
+    parsed = [] if is_version else _read(session, place, file, celery, django)
     with session.control() as control:
         if is_version:
             plans = [versions.compare(control, place, version)]
             names = place, plans[0].recipe.source if version else "current"
         else:
-            plans = applying.plan(control, found)
+            plans = applying.plan(control, parsed)
             warn(session, plans)
             names = "current", "recipe"
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit("".join(diff_text(item.changes, *names) for item in plans))
+        emit("".join(diff_text(planned.changes, *names) for planned in plans))
     else:
         show_plans(session, plans)
     _leave(plans, exit_code=exit_code)
@@ -248,16 +254,16 @@ def apply(
     Objects that a recipe no longer contains are removed. On a terminal, the changes are shown and
     confirmed first. Each change makes a new version: `flowctl versions` lists them.
 
-    The scheduler promotes or withdraws a canary by its failures and durations. --wait then ends with
-    the verdict: exit code 0 if it is promoted, 11 if withdrawn, 12 if undecided.
+    The scheduler promotes or withdraws a canary by its failures and durations. --wait then ends
+    with the verdict: exit code 0 if it is promoted, 11 if withdrawn, 12 if undecided.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
     if plan_file and (place or file or celery or django):
         raise InvalidInput("give a recipe or --plan, not both")
-    found = [] if plan_file else _read(session, place, file, celery, django)
+    parsed = [] if plan_file else _read(session, place, file, celery, django)
     with session.control() as control:
-        plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
+        plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
         confirm(session, control, plans, "Apply?", yes=yes)
@@ -267,11 +273,13 @@ def apply(
 def confirm(
     session: Session, control: Control, plans: Sequence[Plan], question: str, *, yes: bool
 ) -> None:
-    """Print warnings; on a terminal, show the changes and ask for confirmation unless `yes` is set."""
+    """Print warnings; on a terminal, show the changes and confirm them unless `yes` is set."""
     warn(session, plans)
-    changing = [item for item in plans if item.changes.changes or item.changes.new]
+    changing = [planned for planned in plans if planned.changes.changes or planned.changes.new]
     if changing and not yes and session.flags.is_interactive and _is_terminal():
-        write_stderr("".join(_text(recipes.with_affected(control, item)) for item in changing))
+        write_stderr(
+            "".join(_text(recipes.with_affected(control, planned)) for planned in changing)
+        )
         session.confirm(question, yes=False)
 
 
@@ -286,24 +294,32 @@ def carry_out(
 ) -> None:
     """Apply plans and report the results; `action` is its name in the change log."""
     applying.carry_out(
-        control, plans, action, wait=wait, timeout=limit,
-        on_applied=partial(_show_applied, session), on_progress=partial(print_message, session.flags),
-    )  # fmt: skip
+        control,
+        plans,
+        action,
+        wait=wait,
+        timeout=limit,
+        on_applied=partial(_show_applied, session),
+        on_progress=partial(print_message, session.flags),
+    )
 
 
 def warn(session: Session, plans: Sequence[Plan]) -> None:
     """Print the warnings of plans, and then the harmless differences of their applications."""
-    for item in plans:
-        for warning in item.warnings:
+    for planned in plans:
+        for warning in planned.warnings:
             print_message(session.flags, f"warning: {warning}")
-    if notes := [note for item in plans for note in item.recipe.notes]:
+    if notes := [note for planned in plans for note in planned.recipe.notes]:
         print_message(session.flags, "\n  ".join(["harmless differences from Celery:", *notes]))
 
 
-def _remarks(item: Plan) -> dict[str, list[str]]:
-    """Return the keys of a plan in JSON: `warnings` ends with the harmless ones, which `notes` repeats."""
-    notes = list(item.recipe.notes)
-    return {"warnings": [*item.warnings, *notes], "notes": notes}
+def _remarks(planned: Plan) -> dict[str, list[str]]:
+    """Return the JSON keys of a plan's remarks.
+
+    `warnings` ends with the harmless ones, which `notes` repeats.
+    """
+    notes = list(planned.recipe.notes)
+    return {"warnings": [*planned.warnings, *notes], "notes": notes}
 
 
 def _saved_plans(control: Control, file: str) -> list[Plan]:
@@ -315,17 +331,17 @@ def _saved_plans(control: Control, file: str) -> list[Plan]:
 
 
 def _show_applied(session: Session, applied: applying.Applied) -> None:
-    item = applied.plan
+    planned = applied.plan
     for note in applied.notes:
         print_message(session.flags, note)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         print_message(session.flags, applied.sentence)
     elif session.flags.output is OutputFormat.NAME:
-        emit(f"network/{item.changes.network}\n")
+        emit(f"network/{planned.changes.network}\n")
     else:
-        document = plan_document(item.changes, item.waiting, item.revision)
+        document = plan_document(planned.changes, planned.waiting, planned.revision)
         document["rollout"] = applied.rollout and applied.rollout.name
-        show_object("applied", document | _remarks(item), session.flags)
+        show_object("applied", document | _remarks(planned), session.flags)
 
 
 @export_app.command(
@@ -389,6 +405,7 @@ def _show_text(session: Session, text: str) -> None:
 def _read(
     session: Session, argument: str, option: str, celery: str, django: str
 ) -> list[recipes.Recipe]:
+    """Read the recipes that the argument, `--file`, `--celery` or `--django` names."""
     if argument and option:
         raise InvalidInput(f"which recipe: {argument} or {option}?", remedy="name one")
     from flowctl.services.networks import python_flows
@@ -416,14 +433,14 @@ def show_plans(
         emit("".join([*map(_text, plans), *map(_comparison_text, compared)]))
         return
     documents = [
-        plan_document(item.changes, item.waiting, item.revision, item.affected)
-        | _remarks(item)
-        | {"canary": builtin(item.canary)}
-        for item in plans
+        plan_document(planned.changes, planned.waiting, planned.revision, planned.affected)
+        | _remarks(planned)
+        | {"canary": builtin(planned.canary)}
+        for planned in plans
     ]
     for document, comparison in zip(documents, compared, strict=False):
         document["against"] = builtin(comparison)
-    names = (f"network/{item.changes.network}" for item in plans if item.changes.changes)
+    names = (f"network/{planned.changes.network}" for planned in plans if planned.changes.changes)
     show_object("plan", {"items": documents}, session.flags, names)
 
 
@@ -441,7 +458,8 @@ def _comparison_text(comparison: Comparison) -> str:
 
 
 def _leave(plans: Sequence[Plan], *, exit_code: bool) -> None:
-    if exit_code and any(item.changes.changes or item.changes.new for item in plans):
+    """Exit with the code for changes, if there are any and `--exit-code` is given."""
+    if exit_code and any(planned.changes.changes or planned.changes.new for planned in plans):
         raise typer.Exit(exit_codes.CHANGES)
 
 

@@ -41,8 +41,8 @@ def processor(
 ) -> None:
     """Rename a processor; its workers continue, and waiting messages move to its new queues.
 
-    Plugs, canvases and deployments of its network follow, as do keys, webhooks and recorded calls. Senders
-    may still use the old name.
+    Plugs, canvases and deployments of its network follow, as do keys, webhooks and recorded calls.
+    Senders may still use the old name.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
@@ -79,8 +79,8 @@ def network(
 ) -> None:
     """Rename a network with everything in it; waiting messages move to its new queues.
 
-    Its workers are replaced after their running calls. Accounts and tokens that are limited to the network
-    follow it, as do keys, webhooks and recorded calls. Senders may still use the old name.
+    Its workers are replaced after their running calls. Accounts and tokens that are limited to the
+    network follow it, as do keys, webhooks and recorded calls. Senders may still use the old name.
     """
     session = session_of(ctx)
     limit = seconds(timeout)

@@ -131,17 +131,17 @@ def ls(
         which = Choice(processor=processor, socket=socket, type=type_, filter=call_filter)
         if is_whole(ctx, session.flags, "limit"):
             parts = tables(
-                replays.failure_pages(control, which), lambda some: errors_view(some, now)
+                replays.failure_pages(control, which), lambda page: errors_view(page, now)
             )
             show_whole(parts, session.flags, lambda: _refuse_unknown(control, which))
             return
-        found = replays.failures(control, which)
-        if not found:
+        failed = replays.failures(control, which)
+        if not failed:
             _refuse_unknown(control, which)
         if not full or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
-            show_table(errors_view(found, now), session.flags)
+            show_table(errors_view(failed, now), session.flags)
             return
-        for call in found:
+        for call in failed:
             emit_styled(grid(errors_view([call], now), session.flags))
             if call.failure and call.failure.traceback:
                 emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
@@ -185,8 +185,8 @@ def explain(
 ) -> None:
     """Show what failed calls have in common, compared with the successful calls of their socket.
 
-    For each socket and exception, it compares fields of the input, version, host and time, and reports only
-    what chance does not explain. Times, tags and the version limit both sides.
+    For each socket and exception, it compares fields of the input, version, host and time, and
+    reports only what chance does not explain. Times, tags and the version limit both sides.
     """
     from flowctl.services.calls import failures  # other commands here do not need it
 
@@ -196,25 +196,25 @@ def explain(
     with session.control() as control:
         span = call_filter_of(control, since, before, tag, ran_by)
         which = Choice(processor=processor, socket=socket, type=type_, filter=span)
-        found, left_out = failures.explain(control, which)
-        if not found:
+        explained, left_out = failures.explain(control, which)
+        if not explained:
             _refuse_unknown(control, which)
-        _show_explanations(session, control, found, left_out)
+        _show_explanations(session, control, explained, left_out)
         if test:
             from flowctl.services.local import reproductions
 
-            print_message(session.flags, reproductions.write_test(control, found, test, recipe))
+            print_message(session.flags, reproductions.write_test(control, explained, test, recipe))
 
 
 def _show_explanations(
-    session: Session, control: Control, found: list[Explanation], left_out: str
+    session: Session, control: Control, explained: list[Explanation], left_out: str
 ) -> None:
     from flowctl.render.calls.failures import explanation_text, explanations
 
     if is_for_programs(session.flags):
-        show_table(explanations(found, control.clock.now()), session.flags)
-    elif found:
-        emit("\n".join(map(explanation_text, found)))
+        show_table(explanations(explained, control.clock.now()), session.flags)
+    elif explained:
+        emit("\n".join(map(explanation_text, explained)))
     else:
         print_message(session.flags, "no failed calls")
     if left_out:
@@ -292,8 +292,8 @@ def rm(
             return
         removed_failures.refuse_other_work(control, span.tags, chosen)
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
-        gone = removed_failures.remove(control, chosen)
-        show_deleted(session.flags, "failed call", gone)
+        count = removed_failures.remove(control, chosen)
+        show_deleted(session.flags, "failed call", count)
 
 
 @replay_app.command(
@@ -336,18 +336,18 @@ def replay(
             which = replace(call_filter_of(control, since, before, tag, ran_by), socket=socket)
             _replay_selected(session, control, which, dry_run=dry_run, yes=yes)
             return
-        found: list[Repeat] = []
+        repeats: list[Repeat] = []
 
-        def one(name: str) -> None:
+        def replay_call(name: str) -> None:
             old = calls.find(control, name)
             given = _input(control, old, edit, input_, text=text)
-            found.append(replays.replay(control, old.id, given))
+            repeats.append(replays.replay(control, old.id, given))
 
         try:
-            for_each(_bare(names), one)
+            for_each(_bare(names), replay_call)
         finally:
-            if found:  # these run even if others failed
-                _show_repeats(session, control, found, "replayed")
+            if repeats:  # these run even if others failed
+                _show_repeats(session, control, repeats, "replayed")
 
 
 def _replay_selected(
@@ -370,12 +370,13 @@ def _replay_selected(
         print_message(flags, plan_text(plan).rstrip())
         if plan.calls:
             session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
-        found = replay_plans.carry_out(control, plan, partial(print_message, flags))
-        if found or is_for_programs(flags):
-            _show_repeats(session, control, found, "replayed")
+        repeats = replay_plans.carry_out(control, plan, partial(print_message, flags))
+        if repeats or is_for_programs(flags):
+            _show_repeats(session, control, repeats, "replayed")
 
 
 def _bare(names: list[str]) -> tuple[str, ...]:
+    """Return call IDs without a leading kind."""
     return tuple(name.removeprefix("call/") for name in names)
 
 
@@ -391,6 +392,7 @@ def call_filter_of(
 def _choice(
     names: list[str] | None, every: bool, processor: str, socket: str, type_: str, span: CallFilter
 ) -> Choice:
+    """Return the selection of failed calls, either by IDs or by filters."""
     if bool(names) == any((every, processor, socket, type_, span != CallFilter())):
         raise InvalidInput(
             "give either call IDs or filters",
@@ -419,6 +421,7 @@ def _input(
 
 
 def _content(given: str) -> bytes:
+    """Return the bytes of `--input`: the text itself, `@FILE`, or `-` for stdin."""
     if given == "-":
         return read_stdin()
     if not given.startswith("@"):
@@ -445,14 +448,14 @@ def _edit_input(control: Control, call: Call) -> Payload:
     return calls.json_payload(with_marks(before.body, calls.json_payload(after).body))
 
 
-def _show_repeats(session: Session, control: Control, found: list[Repeat], done: str) -> None:
+def _show_repeats(session: Session, control: Control, repeats: list[Repeat], done: str) -> None:
     items = [
-        {"id": repeat.id, "run_id": repeat.run_id, "replays": repeat.old.id} for repeat in found
+        {"id": repeat.id, "run_id": repeat.run_id, "replays": repeat.old.id} for repeat in repeats
     ]
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
-        print_message(session.flags, f"{plural(len(found), 'call')} {done}")
-    for note in dict.fromkeys(note for repeat in found for note in repeat.notes):
+        print_message(session.flags, f"{plural(len(repeats), 'call')} {done}")
+    for note in dict.fromkeys(note for repeat in repeats for note in repeat.notes):
         print_message(session.flags, note)
-    sockets = replays.by_socket(control, [repeat.old for repeat in found])
+    sockets = replays.by_socket(control, [repeat.old for repeat in repeats])
     report_unserved(session, control, sorted(queue_of(*place) for place in sockets))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Annotated
 
 import typer
@@ -29,24 +29,28 @@ RECORDS = ("calls", "events")
 _NOTABLE = 1024**2
 """Bytes from which released space is reported."""
 
+Kinds = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[KIND]...",
+        help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
+        "values (large values that nothing refers to), "
+        "images (container images unused for two hours); default: all.",
+    ),
+]
+
 
 @app.command(name="gc", epilog=("flowctl gc --dry-run\nflowctl gc --keep calls=14d"))
 def gc(
     ctx: typer.Context,
-    kinds: Annotated[
-        list[str] | None,
-        typer.Argument(
-            metavar="[KIND]...",
-            help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
-            "values (large values that nothing refers to), images (container images unused for two hours); default: all.",
-        ),
-    ] = None,
+    kinds: Kinds = None,
     older_than: Annotated[
         str,
         typer.Option(
             "--older-than",
             metavar="AGE",
-            help="Use this age once instead of the configured one (without KIND: for calls and events).",
+            help="Use this age once instead of the configured one "
+            "(without KIND: for calls and events).",
         ),
     ] = "",
     keep: Annotated[
@@ -65,10 +69,11 @@ def gc(
     """Remove expired records, unused large values and unused container images now.
 
     The scheduler removes records every minute, and agents remove images after a week without use.
-    A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the disk.
+    A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the
+    disk.
     """
     session = session_of(ctx)
-    overrides = dict(_age(words) for words in keep or [])
+    overrides = dict(_age(setting) for setting in keep or [])
     with session.control() as control:
         if not dry_run:
             for kind, age in overrides.items():
@@ -81,14 +86,14 @@ def gc(
         if older_than and not dry_run:
             _confirm(session, control, ages, network, yes=yes)
         if dry_run:
-            found = retention.survey(control, ages, network)
+            rows = retention.survey(control, ages, network)
         else:
-            found = retention.collect_now(control, ages, network)
+            rows = retention.collect_now(control, ages, network)
         if has_images:
-            found += _images(
+            rows += _images(
                 session, control, older_than, is_requested=bool(kinds), is_dry_run=dry_run
             )
-        show_table(collection_table(found, control.clock.now(), is_done=not dry_run), session.flags)
+        show_table(collection_table(rows, control.clock.now(), is_done=not dry_run), session.flags)
         if not dry_run:
             _release_space(session, control)
 
@@ -128,7 +133,7 @@ def _has_images(kinds: list[str], older_than: str, network: str) -> bool:
 def _images(
     session: Session, control: Control, older_than: str, *, is_requested: bool, is_dry_run: bool
 ) -> list[Collected]:
-    """Have the agents remove unused images; without `is_requested` only if there are any that can."""
+    """Have the agents remove unused images; without `is_requested`, only if an agent can."""
     if not is_requested and not unused_images.agents(control):
         return []
     age = max(seconds(older_than) if older_than else 0.0, unused_images.LEAST_AGE)
@@ -145,11 +150,11 @@ def _images(
     return [Collected(kind=kind, older_than=age, who=who, count=unused.count)]
 
 
-def _age(words: str) -> tuple[str, float]:
+def _age(setting: str) -> tuple[str, float]:
     """Parse KIND=AGE; an empty age, returned as 0, restores the default."""
-    kind, equals, text = words.partition("=")
+    kind, equals, text = setting.partition("=")
     if not equals:
-        raise InvalidInput(f'expected KIND=AGE, got "{words}"', remedy="write calls=14d")
+        raise InvalidInput(f'expected KIND=AGE, got "{setting}"', remedy="write calls=14d")
     retention.check([kind])
     if text and not seconds(text):
         raise InvalidInput(f"the age of {kind} must be above zero", remedy=f"write {kind}=1h")
@@ -172,24 +177,33 @@ def _ages_to_collect(
     network: str,
     overrides: Mapping[str, float],
 ) -> list[Age]:
-    """Return the kinds of records to collect with their ages; `overrides` holds ages not yet stored."""
+    """Return the kinds of records to collect, with their ages.
+
+    `overrides` holds the ages that are not yet stored.
+    """
     records = [kind for kind in kinds if kind != unused_images.KIND]
     if kinds and not records:
         return []
     retention.check(records, network)
-    unnamed = RECORDS if older_than else OF_NETWORKS if network else AGES
+    default_kinds: Collection[str] = AGES
+    if older_than:
+        default_kinds = RECORDS
+    elif network:
+        default_kinds = OF_NETWORKS
     who = control.who
-    found = [
-        replace(
-            age,
-            seconds=overrides[age.kind] or AGES[age.kind],
-            who=who if overrides[age.kind] else "",
-        )
-        if age.kind in overrides
-        else age
+    ages = [
+        _with_override(age, overrides, who)
         for age in retention.ages(control)
-        if age.kind in (records or unnamed)
+        if age.kind in (records or default_kinds)
     ]
     if not older_than:
-        return found
-    return [replace(age, seconds=seconds(older_than), who=who) for age in found]
+        return ages
+    return [replace(age, seconds=seconds(older_than), who=who) for age in ages]
+
+
+def _with_override(age: Age, overrides: Mapping[str, float], who: str) -> Age:
+    """Return an age as `--keep` would store it; an override of 0 is the default."""
+    if age.kind not in overrides:
+        return age
+    override = overrides[age.kind]
+    return replace(age, seconds=override or AGES[age.kind], who=who if override else "")

@@ -111,7 +111,7 @@ def run(
     session = session_of(ctx)
     limit = seconds(timeout)
     _refuse_mix(local=local, here=here, slots=slots, post_mortem=post_mortem)
-    found, given = embedded_recipes.whole(
+    parsed, given = embedded_recipes.whole(
         one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
     )
     # SIGTERM must clean up as Ctrl-C does.
@@ -120,10 +120,10 @@ def run(
         if local:
             with within(limit or None):
                 results, ending = local_run.execute(
-                    control, found, given, timeout=limit, post_mortem=post_mortem
+                    control, parsed, given, timeout=limit, post_mortem=post_mortem
                 )
         else:
-            results = _run(session, control, found, given, slots, limit)
+            results = _run(session, control, parsed, given, slots, limit)
             ending = None
         _show(session, control, results)
         _report_local_run(session, ending)
@@ -141,43 +141,45 @@ def _refuse_mix(*, local: bool, here: bool, slots: int, post_mortem: bool) -> No
 def _run(
     session: Session,
     control: Control,
-    found: recipes.Recipe,
+    recipe: recipes.Recipe,
     given: list[SocketInputs],
     slots: int,
     limit: float,
 ) -> run_recipe.RunResults:
     with (
         run_recipe.running_daemons(
-            control.settings, control, slots=slots or run_recipe.needed_slots(found.spec)
+            control.settings, control, slots=slots or run_recipe.needed_slots(recipe.spec)
         ),
         Progressing(session.flags, control.clock) as progress,
         within(limit or None),  # innermost: the daemons are stopped however late it is
     ):
-        return run_recipe.execute(control, found, given, timeout=limit, on_progress=progress.update)
+        return run_recipe.execute(
+            control, recipe, given, timeout=limit, on_progress=progress.update
+        )
 
 
 def given_inputs(
     session: Session, inputs: Sequence[str] | None, recorded: Sequence[str] | None
 ) -> list[SocketInputs]:
     """Return the inputs of `--input` and `--from`."""
-    found = [run_recipe.read_feed(text, stdin=read_stdin) for text in inputs or ()]
+    given = [run_recipe.read_feed(text, stdin=read_stdin) for text in inputs or ()]
     if recorded:
         with session.control() as control:
-            found += [trials.input_of(control, name.removeprefix("call/")) for name in recorded]
-    return found
+            given += [trials.input_of(control, name.removeprefix("call/")) for name in recorded]
+    return given
 
 
 def one_recipe(place: str) -> recipes.Recipe:
     """Read the only recipe in a file, a folder or stdin."""
     from flowctl.services.networks import python_flows
 
-    found = python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
-    if len(found) > 1:
+    parsed = python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
+    if len(parsed) > 1:
         raise InvalidInput(
-            f"{place} contains {len(found)} recipes",
-            remedy="name one of " + ", ".join(r.source for r in found),
+            f"{place} contains {len(parsed)} recipes",
+            remedy="name one of " + ", ".join(recipe.source for recipe in parsed),
         )
-    return found[0]
+    return parsed[0]
 
 
 @contextmanager
@@ -197,8 +199,8 @@ def _show(session: Session, control: Control, results: run_recipe.RunResults) ->
     is_table = session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE)
     shown = with_descriptions if is_table else partial(whole_result, control)
     values = {
-        socket: [body_value(shown(result)) for result in found]
-        for socket, found in results.results.items()
+        socket: [body_value(shown(result)) for result in stored]
+        for socket, stored in results.results.items()
     }
     rows = [{"socket": name, "result": value} for name in values for value in values[name]]
     if is_table:
@@ -227,7 +229,7 @@ def _report_local_run(session: Session, ending: Ending | None) -> None:
 def _text(values: dict[str, list[Any]]) -> str:
     if len(values) == 1:
         return result_text(next(iter(values.values())))
-    return "\n".join(f"{socket}\n{result_text(found)}" for socket, found in values.items())
+    return "\n".join(f"{socket}\n{result_text(results)}" for socket, results in values.items())
 
 
 def _document(results: run_recipe.RunResults, values: dict[str, list[Any]]) -> dict[str, Any]:

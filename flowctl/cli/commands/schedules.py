@@ -78,7 +78,7 @@ def set_(
 ) -> None:
     """Set the schedule of a socket; omitted options keep their current values."""
     session = session_of(ctx)
-    if len([word for word in (cron, every, at) if word]) > 1:
+    if len([option for option in (cron, every, at) if option]) > 1:
         raise InvalidInput("give one of CRON, --every and --at")
     times = Schedule(cron=cron, every=seconds(every), at=at) if cron or every or at else None
     with session.control() as control:
@@ -142,17 +142,18 @@ def backfill(
 ) -> None:
     """Run the past due times of a schedule that have not run.
 
-    Times without an offset are in the time zone of the schedule. `flowctl schedule pause` stops a backfill.
+    Times without an offset are in the time zone of the schedule. `flowctl schedule pause` stops a
+    backfill.
     """
     session = session_of(ctx)
     with session.control() as control:
-        done = backfills.request(control, socket, start, end)
-        document = {"due": [due.isoformat() for due in done.due], "covered": done.covered}
-        show_done(session.flags, "schedule", done.socket.name, done.sentence, document)
-        if done.warning:
-            print_message(session.flags, f"warning: {done.warning}")
-        if done.due:
-            report_unserved(session, control, [done.socket.queue])
+        requested = backfills.request(control, socket, start, end)
+        document = {"due": [due.isoformat() for due in requested.due], "covered": requested.covered}
+        show_done(session.flags, "schedule", requested.socket.name, requested.sentence, document)
+        if requested.warning:
+            print_message(session.flags, f"warning: {requested.warning}")
+        if requested.due:
+            report_unserved(session, control, [requested.socket.queue])
 
 
 def _report(flags: Flags, name: str, sentence: str) -> None:

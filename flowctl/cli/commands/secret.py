@@ -95,8 +95,8 @@ def rm(
 def new_key(ctx: typer.Context) -> None:
     """Create the key that encrypts secrets from now on, and store it on this machine.
 
-    A cluster on one machine gets its first key automatically. Agents on other hosts need a copy of the
-    key file: run `flowctl host install` for them again. Existing values keep their key until
+    A cluster on one machine gets its first key automatically. Agents on other hosts need a copy of
+    the key file: run `flowctl host install` for them again. Existing values keep their key until
     `flowctl secret reencrypt`.
     """
     session = session_of(ctx)
@@ -110,8 +110,8 @@ def new_key(ctx: typer.Context) -> None:
 def reencrypt(ctx: typer.Context) -> None:
     """Encrypt all values with the newest key, so that older keys can be removed.
 
-    Run it on a machine that has the old and the new key, after all hosts with agents have the new one.
-    Values do not change, and functions keep running.
+    Run it on a machine that has the old and the new key, after all hosts with agents have the new
+    one. Values do not change, and functions keep running.
     """
     session = session_of(ctx)
     with session.control() as control:

@@ -79,10 +79,11 @@ def serve(
 ) -> None:
     """Serve the HTTP API until Ctrl-C: call sockets, read status and records, follow events.
 
-    Every request needs a token (`flowctl token add`), except deliveries to webhooks. The documentation is
-    at the address that is printed, the OpenAPI description at /openapi.json.
+    Every request needs a token (`flowctl token add`), except deliveries to webhooks. The
+    documentation is at the address that is printed, the OpenAPI description at /openapi.json.
     """
-    session, body = session_of(ctx), _body_size(max_body)
+    session = session_of(ctx)
+    body = _body_size(max_body)
     origins = tuple(_origin(part.strip()) for text in cors or () for part in text.split(","))
     try:
         from flowctl.api.server import Limits, ServerOptions
@@ -95,7 +96,8 @@ def serve(
     if is_unencrypted(host, certificate, key, behind_proxy=behind_proxy):
         print_message(
             session.flags,
-            "warning: tokens are sent unencrypted; add --certificate, or --behind-proxy if a proxy adds TLS",
+            "warning: tokens are sent unencrypted; "
+            "add --certificate, or --behind-proxy if a proxy adds TLS",
         )
     with session.control() as control:  # creates or checks the database
         accounts.check_logins_possible(control)

@@ -139,7 +139,7 @@ def ls(
         )
         is_page = not is_whole(ctx, session.flags, "page", "rows")
 
-        def one(kind: str, name: str) -> None:
+        def show_target(kind: str, name: str) -> None:
             if name:
                 _show_one(session, control, kind, name)
             elif follow:
@@ -147,7 +147,7 @@ def ls(
             else:
                 list_kind(session, control, kind, selection, is_page=is_page)
 
-        _each(session, targets, one)
+        _each(session, targets, show_target)
 
 
 def _selected(
@@ -165,7 +165,7 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
     for name, accepted in _TAKEN_BY.items():
         if kind not in accepted and is_given(ctx, name):
             option = "--all" if name == "everything" else f"--{name.replace('_', '-')}"
-            known = ", ".join(plural_of(word) for word in accepted)
+            known = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
             raise InvalidInput(
                 f"{option} is for {known}, not for {plural_of(kind)}",
                 remedy="use --filter, which works for every kind",
@@ -175,8 +175,9 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
 def _each(
     session: Session, targets: list[tuple[str, str]], act: Callable[[str, str], None]
 ) -> None:
+    """Call `act` with the kind and name of each target, as `for_each` does."""
     pairs = {f"{kind}/{name}": (kind, name) for kind, name in targets}
-    for_each(list(pairs), lambda word: act(*pairs[word]))
+    for_each(list(pairs), lambda target: act(*pairs[target]))
 
 
 def list_kind(
@@ -217,17 +218,17 @@ def _layouts(session: Session) -> Layouts:
 def _list_whole(session: Session, control: Control, kind: str, which: Selection) -> None:
     flags = session.flags
     listing = f"ls.{plural_of(kind)}"
-    looks = _layouts(session)
-    look = looks.of(listing)
-    sort = flags.sort or ("" if flags.columns else look.sort)
+    layouts = _layouts(session)
+    layout = layouts.of(listing)
+    sort = flags.sort or ("" if flags.columns else layout.sort)
     if kind == "call":  # the database sorts them
-        which = _with_sort(which, flags.sort or look.sort)
+        which = _with_sort(which, flags.sort or layout.sort)
         sort = ""
     tables = kinds.whole(control, kind, which)
     if not flags.columns:
         tables = (
-            pick_columns(table, look.columns)
-            if looks.check_layout(listing, table).columns
+            pick_columns(table, layout.columns)
+            if layouts.check_layout(listing, table).columns
             else table
             for table in tables
         )
@@ -238,39 +239,39 @@ def _list_whole(session: Session, control: Control, kind: str, which: Selection)
 def _listing(
     session: Session, control: Control, kind: str, which: Selection | None = None
 ) -> Table:
-    """Return a page of a listing with the columns and the order of the command line or of `views.toml`."""
-    looks = _layouts(session)
+    """Return a page of a listing, in the layout of the command line or of `views.toml`."""
+    layouts = _layouts(session)
     listing = f"ls.{plural_of(kind)}"
     flags = session.flags
     which = which or Selection()
     if kind == "call":  # calls are paged: sort all of them, not one page
-        which = _with_sort(which, flags.sort or looks.of(listing).sort)
+        which = _with_sort(which, flags.sort or layouts.of(listing).sort)
     results = is_for_programs(flags) or "result" in flags.columns.split(",")
     table = kinds.page(control, kind, replace(which, results=results))
     if flags.output is OutputFormat.WIDE or flags.columns:
         return table
-    look = looks.check_layout(listing, table)
-    if look.sort and not flags.sort:
-        table = sort_table(table, look.sort)
-    return pick_columns(table, look.columns) if look.columns else table
+    layout = layouts.check_layout(listing, table)
+    if layout.sort and not flags.sort:
+        table = sort_table(table, layout.sort)
+    return pick_columns(table, layout.columns) if layout.columns else table
 
 
 def _with_sort(which: Selection, sort: str) -> Selection:
     return replace(which, calls=replace(which.calls, sort=sort))
 
 
-def _statuses(words: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
+def _statuses(names: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
     if unfinished:
         return (*ACTIVE, CallStatus.WAITING)
     known = {status.value: status for status in CallStatus}
-    for word in words:
-        if word not in known:
-            near = nearest(word, known)
+    for name in names:
+        if name not in known:
+            near = nearest(name, known)
             hint = f' (did you mean "{near}"?)' if near else ""
             raise InvalidInput(
-                f'invalid call status "{word}"{hint}', remedy="one of " + ", ".join(known)
+                f'invalid call status "{name}"{hint}', remedy="one of " + ", ".join(known)
             )
-    return tuple(known[word] for word in words)
+    return tuple(known[name] for name in names)
 
 
 def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
@@ -305,13 +306,13 @@ def show(ctx: typer.Context, what: Targets) -> None:
             )
     with session.control() as control:
 
-        def one(kind: str, name: str) -> None:
+        def show_target(kind: str, name: str) -> None:
             sheet = kinds.sheet(control, kind, name)
             if (kind, name) != targets[0] and session.flags.output is OutputFormat.TABLE:
                 emit("\n")
             show_sheet(sheet, session.flags)
 
-        _each(session, targets, one)
+        _each(session, targets, show_target)
 
 
 @get_app.command(name="get", epilog=("flowctl get processors\nflowctl get processor price"))
@@ -320,7 +321,7 @@ def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
     session = session_of(ctx)
     with session.control() as control:
 
-        def one(kind: str, name: str) -> None:
+        def show_target(kind: str, name: str) -> None:
             if name:
                 show_sheet(kinds.sheet(control, kind, name), session.flags)
             elif follow:
@@ -328,4 +329,4 @@ def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
             else:
                 list_kind(session, control, kind)
 
-        _each(session, address(what), one)
+        _each(session, address(what), show_target)

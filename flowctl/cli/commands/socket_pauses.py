@@ -22,14 +22,15 @@ def socket_address(control: Control, verb: str, word: str) -> str:
     """Return the address of the socket that a word names; empty if it may name a processor.
 
     Raises:
-        NotFound: it is the name of a task without its processor, or the name that Celery has for one.
+        NotFound: it is the name of a task without its processor, or the name that Celery has for
+            one.
     """
     head, slash, rest = word.partition("/")
     # `tasks/price` is a processor of the network `tasks`.
     if (
         slash
         and head in _KINDS
-        and head not in [own.name for own in networks.list_networks(control)]
+        and head not in [record.name for record in networks.list_networks(control)]
     ):
         return rest
     try:
@@ -48,10 +49,12 @@ def socket_address(control: Control, verb: str, word: str) -> str:
 
 def request_socket(session: Session, control: Control, verb: str, address: str) -> Socket:
     """Pause or resume a socket, and print its state."""
-    found: Socket = operations.find(verb, "socket").run(control, address, "")
-    document = builtin(sockets.as_shown(control, found))
-    show_done(session.flags, "socket", found.name, socket_pauses.describe(control, found), document)
-    return found
+    socket: Socket = operations.find(verb, "socket").run(control, address, "")
+    document = builtin(sockets.as_shown(control, socket))
+    show_done(
+        session.flags, "socket", socket.name, socket_pauses.describe(control, socket), document
+    )
+    return socket
 
 
 def wait_for_sockets(

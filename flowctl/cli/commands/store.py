@@ -38,16 +38,17 @@ def set_store(
         str,
         typer.Argument(
             metavar="STORE",
-            help="A directory that all hosts have at this path; s3://BUCKET/PREFIX, with the options "
-            "endpoint and region; database; or default (the home directory if embedded, else the database).",
+            help="A directory that all hosts have at this path; "
+            "s3://BUCKET/PREFIX, with the options endpoint and region; database; "
+            "or default (the home directory if embedded, else the database).",
         ),
     ],
 ) -> None:
     """Choose where the whole cluster stores new large values.
 
-    The store is tested first. Earlier values stay readable where they are. For a bucket, AWS_ACCESS_KEY_ID
-    and AWS_SECRET_ACCESS_KEY are stored as a secret. With a profile, a role or temporary credentials, nothing is
-    stored, and each host uses its own.
+    The store is tested first. Earlier values stay readable where they are. For a bucket,
+    AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are stored as a secret. With a profile, a role or
+    temporary credentials, nothing is stored, and each host uses its own.
     """
     session = session_of(ctx)
     with session.control() as control:

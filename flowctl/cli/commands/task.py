@@ -78,9 +78,9 @@ def code(
             else:
                 emit(source)
             return
-        found = tasks.override(control, name, text)
+        task = tasks.override(control, name, text)
     outcome = "restored to its original code" if reset else "overridden"
-    show_done(session.flags, "task", found.name, f"task {found.name} {outcome}", {})
+    show_done(session.flags, "task", task.name, f"task {task.name} {outcome}", {})
 
 
 @app.command(name="edit", epilog="flowctl task edit price.total")
@@ -90,9 +90,9 @@ def edit(ctx: typer.Context, name: Name) -> None:
     with session.control() as control:
         text = edit_text(tasks.code(control, name), ".py")
         try:
-            found = tasks.override(control, name, text)
+            task = tasks.override(control, name, text)
         except FlowError as error:
             place = save_rejected(text, ".py")
             error.remedy = f"correct your code and run: flowctl task code {name} --set {place}"
             raise
-    show_done(session.flags, "task", found.name, f"task {found.name} overridden", {})
+    show_done(session.flags, "task", task.name, f"task {task.name} overridden", {})

@@ -46,7 +46,10 @@ def add(
         TokenRole | None,
         typer.Option(
             "--role",
-            help="viewer (default) reads; approver also decides approvals; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads /metrics.",
+            help="viewer (default) reads; approver also decides approvals; operator also calls "
+            "sockets, starts, stops and scales; developer also changes recipes; admin may do "
+            "everything; caller only calls the sockets of --socket and reads their results; "
+            "metrics only reads /metrics.",
         ),
     ] = None,
     socket: CallerSockets = None,

@@ -65,39 +65,42 @@ def trace(
         if is_for_programs(session.flags):
             _show_documents(session, control, runs, is_list=not name)
         else:
-            emit("\n".join(_text(control, found, ascii_only=ascii_only) for found in runs))
+            emit("\n".join(_text(control, run_calls, ascii_only=ascii_only) for run_calls in runs))
 
 
 def _selected_runs(
     session: Session, control: Control, which: CallFilter, limit: int
 ) -> list[list[Call]]:
-    """Return the calls of the newest runs that match, oldest first; runs that a join connects come once."""
+    """Return the calls of the newest runs that match, oldest first.
+
+    Runs that a join connects are returned once.
+    """
     ids = call_selectors.run_ids(control, which, limit + 1)
     runs = list[list[Call]]()
     if len(ids) > limit:
         print_message(session.flags, f"more runs match; these are the newest {limit} (see --limit)")
     for run_id in reversed(ids[:limit]):
         try:
-            found = queued.run(control, run_id)
+            run_calls = queued.run(control, run_id)
         except NotFound as error:
             print_message(session.flags, f"run {run_id} has no recorded call: {error.remedy}")
             continue
-        if not any({call.id for call in found} <= {call.id for call in run} for run in runs):
-            runs.append(found)
+        if not any({call.id for call in run_calls} <= {call.id for call in run} for run in runs):
+            runs.append(run_calls)
     return runs
 
 
-def _text(control: Control, found: list[Call], *, ascii_only: bool) -> str:
-    again = replays.of_run(control, found)
-    values = queued.large_results(control, found)
-    reasons = waits.explain(control, found)
+def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
+    again = replays.of_run(control, run_calls)
+    values = queued.large_results(control, run_calls)
+    reasons = waits.explain(control, run_calls)
     return trace_text(
-        found,
+        run_calls,
         ascii_only=ascii_only,
         again=again,
         results=values,
         waits=reasons,
-        tags=tags.of_run(control, found[0].run_id),
+        tags=tags.of_run(control, run_calls[0].run_id),
     )
 
 
@@ -105,20 +108,20 @@ def _show_documents(
     session: Session, control: Control, runs: list[list[Call]], *, is_list: bool
 ) -> None:
     flags = session.flags
-    every = [call for found in runs for call in found]
+    all_calls = [call for run_calls in runs for call in run_calls]
     if flags.output is OutputFormat.JSONL:
-        show_lines(map(builtin, every), flags)
+        show_lines(map(builtin, all_calls), flags)
         return
     documents: list[Document] = [
         trace_document(
-            found,
-            replays.of_run(control, found),
-            waits.explain(control, found),
-            tags.of_run(control, found[0].run_id),
+            run_calls,
+            replays.of_run(control, run_calls),
+            waits.explain(control, run_calls),
+            tags.of_run(control, run_calls[0].run_id),
         )
-        for found in runs
+        for run_calls in runs
     ]
-    names = (f"call/{call.id}" for call in every)
+    names = (f"call/{call.id}" for call in all_calls)
     if flags.output is OutputFormat.CSV:
         show_rows([call for document in documents for call in document["calls"]], flags)
     elif is_list:

@@ -56,17 +56,17 @@ def try_recipe(
 ) -> None:
     """Try one input on this machine, and show the input, output and result of each call.
 
-    Networks, queues and records of the cluster do not change. The functions do run, with effects elsewhere,
-    such as sending an email.
+    Networks, queues and records of the cluster do not change. The functions do run, with effects
+    elsewhere, such as sending an email.
     """
     session = session_of(ctx)
     limit = seconds(timeout) or trials.TIME_LIMIT
-    found, given = embedded_recipes.whole(
+    parsed, given = embedded_recipes.whole(
         one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
     )
     # SIGTERM must end the functions as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    trial = trials.run(found.spec, given, blobs=found.blobs, seconds=limit)
+    trial = trials.run(parsed.spec, given, blobs=parsed.blobs, seconds=limit)
     _show(session, trial)
     if trial.ending and trial.ending.stopped:
         raise (TimedOut if trial.ending.is_late else FlowError)(trial.ending.stopped)
@@ -93,6 +93,7 @@ def _show(session: Session, trial: Trial) -> None:
         more += ", partial"
     print_message(
         session.flags,
-        f"{plural(count_calls(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",
+        f"{plural(count_calls(trial.calls), 'call')}{more}; "
+        "nothing was applied or sent to a cluster",
     )
     sys.stderr.flush()

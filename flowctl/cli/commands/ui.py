@@ -119,10 +119,7 @@ def ui(
     if serve:
         if report:
             raise InvalidInput("give --serve or --report, not both")
-        flags = [("-c", command), ("--theme", theme), ("--keymap", keymap)]
-        words = [word for flag, value in flags if value for word in (flag, value)]
-        # A browser can show all characters, even if this terminal cannot.
-        words += ["--ascii" if ascii_ else "--no-ascii", *(["--readonly"] if readonly else [])]
+        words = _served_options(command, theme, keymap, is_ascii=bool(ascii_), readonly=readonly)
         if host:
             refuse_unencrypted(host, certificate, key, behind_proxy=behind_proxy)
             _serve_all(session, words, (host, port, certificate, key, behind_proxy))
@@ -134,9 +131,15 @@ def ui(
     if "TEXTUAL_DRIVER" not in os.environ:  # set if a browser is used instead of a terminal
         _refuse_without_terminal()
     options = {
-        "command": command, "readonly": readonly, "theme": theme, "keymap": keymap, "bell": bell,
-        "ascii": ascii_, "reopened": reopened, "is_remote": remote,
-    }  # fmt: skip
+        "command": command,
+        "readonly": readonly,
+        "theme": theme,
+        "keymap": keymap,
+        "bell": bell,
+        "ascii": ascii_,
+        "reopened": reopened,
+        "is_remote": remote,
+    }
     if report:
         _open_report(session, Path(report), options, mouse=mouse)
         return
@@ -148,12 +151,27 @@ def ui(
     _open(session, options | {"token": token}, mouse=mouse)
 
 
+def _served_options(
+    command: str, theme: str, keymap: str, *, is_ascii: bool, readonly: bool
+) -> list[str]:
+    """Return the options of `flowctl ui` for the cockpit of a browser."""
+    options: list[str] = []
+    for flag, value in (("-c", command), ("--theme", theme), ("--keymap", keymap)):
+        if value:
+            options += [flag, value]
+    # A browser can show all characters, even if this terminal cannot.
+    options.append("--ascii" if is_ascii else "--no-ascii")
+    if readonly:
+        options.append("--readonly")
+    return options
+
+
 @demo_app.command(name="demo", epilog="flowctl demo")
 def demo(ctx: typer.Context, theme: Theme = "") -> None:
     """Explore a running example in the cockpit, with a tour of one minute.
 
-    The example is a shop with steady orders, a bottleneck and a failing step. It runs in a temporary folder,
-    uses none of your clusters, and is removed when you quit.
+    The example is a shop with steady orders, a bottleneck and a failing step. It runs in a
+    temporary folder, uses none of your clusters, and is removed when you quit.
     """
     from flowctl.services.local import demo as service
 
@@ -180,16 +198,17 @@ def dev(
 ) -> None:
     """Run a project in a private instance, and apply each saved change.
 
-    It uses none of your clusters. Other programs reach it through the context NETWORK-dev, which it adds:
-    `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. It serves the webhooks on this machine, and prints their
-    addresses. Without a terminal, it prints the log.
+    It uses none of your clusters. Other programs reach it through the context NETWORK-dev, which it
+    adds: `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. It serves the webhooks on this machine, and prints
+    their addresses. Without a terminal, it prints the log.
     """
     from flowctl.cli.commands.logs import print_lines
     from flowctl.services.local import dev as service
     from flowctl.services.local import projects
     from flowctl.services.networks.python_flows import place_of
 
-    session, statuses = session_of(ctx), SimpleQueue[service.Status]()
+    session = session_of(ctx)
+    statuses = SimpleQueue[service.Status]()
     recipe = place_of(recipe, celery=celery, django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
     is_open = False
@@ -264,7 +283,7 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
     from flowctl.cli.command_list import COMMANDS
 
     with _frame():
-        # What is imported stays to the end: to look for garbage in it costs a tenth of the start.
+        # Imported objects live to the end; collecting among them costs a tenth of the start.
         gc.disable()
         from flowctl.tui.app import Cockpit, CockpitOptions
         from flowctl.tui.commands.commands import NEED_TERMINAL
@@ -273,20 +292,23 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
         gc.enable()
         shell = {name: place.help for name, place in COMMANDS.items() if name not in NEED_TERMINAL}
         cockpit = Cockpit(session.settings, CockpitOptions(**options, shell=shell), **replaced)
-    # Clerks that lay out thousands of rows hand the interpreter back to the screen this often.
+    # Threads that lay out thousands of rows yield the interpreter to the screen this often.
     sys.setswitchinterval(0.0005)
     cockpit.run(mouse=mouse)
 
 
 @contextmanager
 def _frame() -> Iterator[None]:
-    """Take the screen before the cockpit is loaded, which is most of the start; give it back at a complaint."""
+    """Switch to the full screen while the cockpit loads, and back after an error.
+
+    Loading is most of the time of the start.
+    """
     if "TEXTUAL_DRIVER" in os.environ:
         yield
         return
     before = termios.tcgetattr(sys.stdin)
     quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
-    ended = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
     emit_styled("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
     sys.stdout.flush()
@@ -298,7 +320,7 @@ def _frame() -> Iterator[None]:
         raise
     finally:
         termios.tcsetattr(sys.stdin, termios.TCSANOW, before)
-        signal.signal(signal.SIGTERM, ended)
+        signal.signal(signal.SIGTERM, previous_handler)
 
 
 def _has_terminal() -> bool:
@@ -348,6 +370,7 @@ def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, s
 
 
 def _command(words: list[str]) -> list[str]:
+    """Return the command line that starts a cockpit with these options."""
     return [sys.executable, "-P", "-m", "flowctl", "ui", *words]
 
 

@@ -69,8 +69,8 @@ Processor = Annotated[
 )
 @field_options(
     ProcessorSpec,
-    "requirements concurrency retry_max retry_backoff retry_on steps final size errors timeout env host"
-    " description wait",
+    "requirements concurrency retry_max retry_backoff retry_on steps final size errors "
+    "timeout env host description wait",
     CanvasKeys,
 )
 def processor(
@@ -92,18 +92,18 @@ def processor(
     session = session_of(ctx)
     text = read_code(code) if code else None
     with session.control() as control:
-        found = processors.find(control, name)
-        spec = _with_source(found.spec, module=module, git=git, ref=ref, code=text)
+        record = processors.find(control, name)
+        spec = _with_source(record.spec, module=module, git=git, ref=ref, code=text)
         canvas = canvas_of(spec, given)
         desired = replace(with_given(spec, given), canvas=canvas)
-        change = network_edits.with_processor_changed(found.spec, desired)
-        planned = network_edits.edit(control, found.network, change)
-        since = health.before(control, found.network)
-        _carry_out(session, control, planned, "processor", found.name)
+        change = network_edits.with_processor_changed(record.spec, desired)
+        planned = network_edits.edit(control, record.network, change)
+        since = health.before(control, record.network)
+        _carry_out(session, control, planned, "processor", record.name)
         if wait:
             outcome = health.await_processors(
                 control,
-                [(found.network, found.name)],
+                [(record.network, record.name)],
                 since=since,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
@@ -114,9 +114,9 @@ def _with_source(
     spec: ProcessorSpec, *, module: Maybe, git: Maybe, ref: Maybe, code: Maybe
 ) -> ProcessorSpec:
     if code is not None:
-        own = spec.source.module if spec.source.kind is SourceKind.CODE else ""
-        called = module or own or default_module(spec.name)
-        return replace(spec, source=Source(kind=SourceKind.CODE, code=code, module=called))
+        present_module = spec.source.module if spec.source.kind is SourceKind.CODE else ""
+        module_name = module or present_module or default_module(spec.name)
+        return replace(spec, source=Source(kind=SourceKind.CODE, code=code, module=module_name))
     given = {"module": module, "url": git, "ref": ref}
     changes = {key: value for key, value in given.items() if value is not None}
     if (git or ref) and spec.source.kind is not SourceKind.GIT:
@@ -165,23 +165,23 @@ def socket(
     if unscheduled and (cron or interval):
         raise InvalidInput("give a schedule or --no-schedule, not both")
     with session.control() as control:
-        found = sockets.find(control, name)
-        schedule = None if unscheduled else found.spec.schedule
+        record = sockets.find(control, name)
+        schedule = None if unscheduled else record.spec.schedule
         if times := schedule_of(cron, interval):
             schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
         desired = replace(
-            with_join(with_given(found.spec, given), join_mode, by_run, given),
+            with_join(with_given(record.spec, given), join_mode, by_run, given),
             schedule=schedule,
-            schemas=found.spec.schemas | schemas_of(schema or []),
+            schemas=record.spec.schemas | schemas_of(schema or []),
         )
         if new_address:
-            if desired != found.spec:
+            if desired != record.spec:
                 raise InvalidInput("give --new-address or other changes, not both")
-            _replace_address(session, control, found, yes=yes)
+            _replace_address(session, control, record, yes=yes)
             return
-        change = network_edits.with_socket(found.processor, desired, was=found.spec)
-        planned = network_edits.edit(control, found.network, change)
-        _carry_out(session, control, planned, "socket", found.name)
+        change = network_edits.with_socket(record.processor, desired, was=record.spec)
+        planned = network_edits.edit(control, record.network, change)
+        _carry_out(session, control, planned, "socket", record.name)
 
 
 def _replace_address(session: Session, control: Control, socket: Socket, *, yes: bool) -> None:
@@ -210,12 +210,12 @@ def plug(
     """Change a plug; applies from the next result on."""
     session = session_of(ctx)
     with session.control() as control:
-        found = plugs.find(control, plug_name)
+        record = plugs.find(control, plug_name)
         change = network_edits.with_plug_changed(
-            found.name, partial(with_plug_options, given=given)
+            record.name, partial(with_plug_options, given=given)
         )
-        planned = network_edits.edit(control, found.network, change)
-        _carry_out(session, control, planned, "plug", found.name, force=force)
+        planned = network_edits.edit(control, record.network, change)
+        _carry_out(session, control, planned, "plug", record.name, force=force)
 
 
 @app.command(
@@ -233,9 +233,9 @@ def task(
     session = session_of(ctx)
     code = "" if reset else read_code("-")
     with session.control() as control:
-        found = tasks.override(control, name, code)
+        record = tasks.override(control, name, code)
     outcome = "restored to its original code" if reset else "overridden"
-    show_done(session.flags, "task", found.name, f"task {found.name} {outcome}", {})
+    show_done(session.flags, "task", record.name, f"task {record.name} {outcome}", {})
 
 
 def _carry_out(

@@ -75,7 +75,10 @@ def add(
         Role | None,
         typer.Option(
             "--role",
-            help="viewer (default) reads; approver also decides approvals; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads measurements; agent, scheduler and api are for daemons.",
+            help="viewer (default) reads; approver also decides approvals; operator also calls "
+            "sockets, starts, stops and scales; developer also changes recipes; admin may do "
+            "everything; caller only calls the sockets of --socket and reads their results; "
+            "metrics only reads measurements; agent, scheduler and api are for daemons.",
         ),
     ] = None,
     socket: CallerSockets = None,
@@ -89,9 +92,9 @@ def add(
 ) -> None:
     """Create an account in Postgres and RabbitMQ, and print its URLs with the password once.
 
-    --network limits the account to one or more networks (--network shop,orders); without it, the account
-    has access to all of them. People pass the output to `flowctl context import`. For the roles agent,
-    scheduler and api, the output contains environment variables.
+    --network limits the account to one or more networks (--network shop,orders); without it, the
+    account has access to all of them. People pass the output to `flowctl context import`. For the
+    roles agent, scheduler and api, the output contains environment variables.
     """
     session = session_of(ctx)
     check_new(out)
@@ -116,8 +119,8 @@ def ls(ctx: typer.Context) -> None:
     """List the accounts."""
     session = session_of(ctx)
     with session.control() as control:
-        found = accounts.list_accounts(control)
-        show_table(views.accounts(found, control.clock.now()), session.flags)
+        all_accounts = accounts.list_accounts(control)
+        show_table(views.accounts(all_accounts, control.clock.now()), session.flags)
 
 
 @app.command(name="show", epilog="flowctl user show ana")
@@ -156,7 +159,8 @@ def update(
 ) -> None:
     """Change the role, rights or networks of an account.
 
-    --network and --socket replace what it is limited to. The password remains valid. Open connections of the account are closed.
+    --network and --socket replace what it is limited to. The password remains valid. Open
+    connections of the account are closed.
     """
     session = session_of(ctx)
     with session.control() as control:
@@ -209,13 +213,13 @@ def delete(
     session = session_of(ctx)
     with session.control() as control:
 
-        def one(name: str) -> None:
+        def delete_account(name: str) -> None:
             kept = accounts.delete(control, name, management_address(management))
             sentence = f"account {name} deleted" + (f"; {kept}" if kept else "")
             show_done(session.flags, "account", name, sentence, {"done": "deleted"})
 
         session.confirm(f"Delete {', '.join(names)}?", yes=yes)
-        for_each(names, one)
+        for_each(names, delete_account)
 
 
 @whoami_app.command(name="whoami", epilog="flowctl whoami")
@@ -223,9 +227,9 @@ def whoami(ctx: typer.Context) -> None:
     """Show your account with its role, networks and rights, and the context in use."""
     session = session_of(ctx)
     with session.control() as control:
-        own = accounts.current(control)
+        account = accounts.current(control)
         settings = control.settings
-        show_sheet(views.identity(own, settings.context, redact(settings.state)), session.flags)
+        show_sheet(views.identity(account, settings.context, redact(settings.state)), session.flags)
 
 
 def _networks(session: Session) -> tuple[str, ...]:
@@ -241,20 +245,23 @@ def check_new(out: str) -> None:
 def _warn_if_shared(session: Session, control: Control, account: Account, management: str) -> None:
     """Name what the account can use of other applications; it exists, even if that is unknown."""
     try:
-        found = shared_broker.exposure(control, [account], management)
+        exposure = shared_broker.exposure(control, [account], management)
     except Unavailable as error:
         print_message(
             session.flags, f"warning: cannot look for queues of other applications: {error.message}"
         )
         return
-    if found:
-        print_message(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
+    if exposure:
+        print_message(session.flags, f"warning: {exposure}\n{shared_broker.REMEDY}")
 
 
 def _hand_over(
     session: Session, account: Account, context: Context, place: str, command: str = "import"
 ) -> None:
-    """Print the URLs with the password, or write them to a new file; `command` stores them as a context."""
+    """Print the URLs with the password, or write them to a new file.
+
+    `command` is the subcommand of `flowctl context` that stores them.
+    """
     flags = session.flags
     name = account.name
     is_daemon = account.role in DAEMONS

@@ -47,24 +47,25 @@ def versions(
 ) -> None:
     """List the versions of a network or processor, newest first.
 
-    Every change of a recipe makes a version, whichever command made it. `flowctl diff shop@12` shows
-    what was changed since version 12, `flowctl export shop@12` prints it, and `flowctl restore shop@12`
-    makes it current again. `flowctl history` also lists other changes, such as pauses and purges.
+    Every change of a recipe makes a version, whichever command made it. `flowctl diff shop@12`
+    shows what was changed since version 12, `flowctl export shop@12` prints it, and
+    `flowctl restore shop@12` makes it current again. `flowctl history` also lists other changes,
+    such as pauses and purges.
     """
     session = session_of(ctx)
     with session.control() as control:
         place = service.address(control, name)
         now = control.clock.now()
-        found = service.list_versions(control, place.network, place.processor, limit)
-        if not found:
+        newest = service.list_versions(control, place.network, place.processor, limit)
+        if not newest:
             refuse_unknown(control, place.network)
         if is_whole(ctx, session.flags, "limit"):
             pages = service.pages(control, place.network, place.processor)
             show_pages(
-                tables(pages, lambda some: view.versions(some, now, place.processor)), session.flags
+                tables(pages, lambda page: view.versions(page, now, place.processor)), session.flags
             )
         else:
-            show_table(view.versions(found, now, place.processor), session.flags)
+            show_table(view.versions(newest, now, place.processor), session.flags)
 
 
 @restore_app.command(
@@ -96,8 +97,9 @@ def restore(
 ) -> None:
     """Make an earlier version of a network or processor current again.
 
-    Everything in the recipe returns to that version, as if it was applied again. This also works after
-    the network was deleted. To revert a single change and keep later ones, use `flowctl undo`.
+    Everything in the recipe returns to that version, as if it was applied again. This also works
+    after the network was deleted. To revert a single change and keep later ones, use
+    `flowctl undo`.
     To restore a backup, use `flowctl recover`.
     """
     session = session_of(ctx)
@@ -114,7 +116,7 @@ def restore(
     with session.control() as control:
         plans = [service.plan(control, version)]
         if dry_run:
-            show_plans(session, [recipes.with_affected(control, item) for item in plans])
+            show_plans(session, [recipes.with_affected(control, planned) for planned in plans])
             return
         confirm(session, control, plans, f"Restore {version}?", yes=yes)
         acting = service.with_restore_comment(control, version, comment)
@@ -124,8 +126,10 @@ def restore(
 def _is_backup(text: str) -> bool:
     """Return whether this is the name of a backup; a complete version never is.
 
-    >>> _is_backup("shop@12"), _is_backup("shop/price@new"), _is_backup("-"), _is_backup("./shop@12")
-    (False, False, True, True)
+    >>> _is_backup("shop@12"), _is_backup("shop/price@new")
+    (False, False)
+    >>> _is_backup("-"), _is_backup("./shop@12")
+    (True, True)
     """
-    found = _VERSION.fullmatch(text)
-    return text == "-" or not found or (not found["number"] and Path(text).is_file())
+    match = _VERSION.fullmatch(text)
+    return text == "-" or not match or (not match["number"] and Path(text).is_file())

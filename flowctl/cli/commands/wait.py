@@ -63,15 +63,15 @@ def wait(
         for kind, name in targets:
             if not name:
                 raise InvalidInput(f"which {kind}?", remedy=f"flowctl wait {kind} NAME")
-            look: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
+            check: Callable[[], waiting.ConditionState] = partial(probe, control, kind, name)
             progress = None
             if kind == "run" and condition in ("ready", "done"):
                 progress = RunProgress(control, name)
-                look = partial(_once_recorded, control, progress.check, name)
+                check = partial(_once_recorded, control, progress.check, name)
             elif kind == "call" and condition in ("ready", "done"):
-                look = partial(_unless_stalled, StallWatch(control), look, name)
+                check = partial(_unless_stalled, StallWatch(control), check, name)
             outcome = waiting.until(
-                look,
+                check,
                 control.clock,
                 timeout=limit,
                 on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
@@ -90,8 +90,9 @@ Probe = Callable[[Control, str, str], waiting.ConditionState]
 
 
 def _probe(condition: str) -> Probe:
-    if found := _DEPTH.fullmatch(condition):
-        most = int(found[2]) - (0 if found[1] else 1)
+    """Return the function that checks a condition of `--for`."""
+    if match := _DEPTH.fullmatch(condition):
+        most = int(match[2]) - (0 if match[1] else 1)
         return lambda control, _kind, name: _depth(control, name, most)
     known: dict[str, Probe] = {
         "ready": _ready,
@@ -109,9 +110,13 @@ def _probe(condition: str) -> Probe:
 
 def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if kind == "processor":
-        found = processors.find(control, name)
-        state = health.check_processors(control, [(found.network, found.name)])
-        return health.check_progress(control, found.network, found.name) if state.done else state
+        processor = processors.find(control, name)
+        state = health.check_processors(control, [(processor.network, processor.name)])
+        return (
+            health.check_progress(control, processor.network, processor.name)
+            if state.done
+            else state
+        )
     if kind == "network":
         networks.find(control, name)
         state = health.check_network(control, name)
@@ -158,27 +163,27 @@ def _check_done(control: Control, kind: str, name: str) -> waiting.ConditionStat
             f"condition done does not apply to a {kind}", remedy="give a call or a run"
         )
 
-    def look() -> waiting.ConditionState:
+    def check() -> waiting.ConditionState:
         status = calls.find(control, name).status
         is_done = status in TERMINAL
         return waiting.ConditionState(is_done, f"call {name} is {'done' if is_done else status}")
 
-    return _once_recorded(control, look, name)
+    return _once_recorded(control, check, name)
 
 
 def _unless_stalled(
-    stall: StallWatch, look: Callable[[], waiting.ConditionState], name: str
+    stall: StallWatch, check: Callable[[], waiting.ConditionState], name: str
 ) -> waiting.ConditionState:
-    if not (state := look()).done:
+    if not (state := check()).done:
         stall.check_call(name)
     return state
 
 
 def _once_recorded(
-    control: Control, look: Callable[[], waiting.ConditionState], name: str
+    control: Control, check: Callable[[], waiting.ConditionState], name: str
 ) -> waiting.ConditionState:
     try:
-        return look()
+        return check()
     except NotFound as error:
         unrecorded = calls.NO_RECORD if is_id(name) else error.message
         return waiting.ConditionState(False, queued.delay_of(control, name) or unrecorded)

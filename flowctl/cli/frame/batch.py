@@ -14,12 +14,12 @@ from flowctl.errors import FlowError, NotFound, Unavailable
 
 def existing_names(names: Sequence[str], find: Callable[[str], object]) -> list[str]:
     """Return the names that exist, so that prompts mention only those."""
-    found = []
+    existing = []
     for name in names:
         with suppress(NotFound):
             find(name)
-            found.append(name)
-    return found
+            existing.append(name)
+    return existing
 
 
 def for_each(names: Sequence[str], act: Callable[[str], None]) -> None:

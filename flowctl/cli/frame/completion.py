@@ -69,10 +69,10 @@ def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of an account."""
     from flowctl.services.access import accounts
 
-    found = read_names(
+    account_names = read_names(
         ctx, lambda control: [account.name for account in accounts.list_accounts(control)]
     )
-    return [name for name in found if name.startswith(incomplete)]
+    return [name for name in account_names if name.startswith(incomplete)]
 
 
 def _names(ctx: typer.Context, kind: str) -> list[str]:

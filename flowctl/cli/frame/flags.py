@@ -1,7 +1,8 @@
 """Global options, which are accepted anywhere on the command line.
 
-Typer accepts the options of a group only before the command. Therefore they are moved to the front before
-Typer parses the command line. Everything else, and everything after `--`, keeps its position.
+Typer accepts the options of a group only before the command. Therefore they are moved to the front
+before Typer parses the command line. Everything else, and everything after `--`, keeps its
+position.
 """
 
 from __future__ import annotations
@@ -92,13 +93,13 @@ def hoist(line: Sequence[str]) -> list[str]:
     (['--context', 'prod', 'logs'], ['logs', '--context', '3'])
     """
     front: list[str] = []
-    own: list[str] = []
+    command_options: list[str] = []
     rest: list[str] = []
     words = list(line)
     verb = _verb(words)
     while words:
         word = words.pop(0)
-        place = own if _is_own(verb, word, words[:1] if rest else []) else front
+        place = command_options if _is_own(verb, word, words[:1] if rest else []) else front
         if word == "--":
             rest += [word, *words]
             break
@@ -112,7 +113,7 @@ def hoist(line: Sequence[str]) -> list[str]:
             place += [word[:2], word[2:]]
         else:
             rest.append(word)
-    return [*front, *rest[:1], *own, *rest[1:]]
+    return [*front, *rest[:1], *command_options, *rest[1:]]
 
 
 def _is_own(verb: str, word: str, after: Sequence[str]) -> bool:
@@ -149,7 +150,10 @@ def requests_json(line: Sequence[str]) -> bool:
 def colorful(
     color: Color, environ: Mapping[str, str] | None = None, *, tty: bool | None = None
 ) -> bool:
-    """Return whether to use colours on stdout: `--color`, then NO_COLOR, FORCE_COLOR, then the terminal."""
+    """Return whether to use colours on stdout.
+
+    `--color` decides, then NO_COLOR, FORCE_COLOR, and last the terminal.
+    """
     environ = os.environ if environ is None else environ
     if color is not Color.AUTO:
         return color is Color.ALWAYS

@@ -1,4 +1,4 @@
-"""Ctrl-C at moments when Python ignores exceptions: in finalizers and callbacks of weak references."""
+"""Ctrl-C while Python ignores exceptions: in finalizers and callbacks of weak references."""
 
 from __future__ import annotations
 

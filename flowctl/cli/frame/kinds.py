@@ -15,5 +15,6 @@ class KindGroup(HelpGroup):
         """Find the command of the kind that the first word names."""
         head, slash, rest = args[0].partition("/")
         if is_kind(head):
-            args = [kind_of(head), *([rest] if slash else []), *args[1:]]
+            names = [rest] if slash else []
+            args = [kind_of(head), *names, *args[1:]]
         return super().resolve_command(ctx, args)

@@ -33,17 +33,39 @@ _TIMES = (
     "max-wait",
 )
 _PLACEHOLDERS = dict.fromkeys(_TIMES, "TIME") | {
-    "code": "FILE", "file": "FILE", "out": "FILE", "git": "URL", "grep": "REGEX", "jq": "PROGRAM",
-    "payload": "JSON", "confirm": "NAME", "sort": "COLUMN", "description": "TEXT",
-    "requirement": "PACKAGE", "for": "CONDITION", "final": "SOCKET", "home": "FOLDER", "path": "FOLDER",
-    "state": "URL", "broker": "URL", "timezone": "ZONE", "run-as": "USER",
-}  # fmt: skip
+    "code": "FILE",
+    "file": "FILE",
+    "out": "FILE",
+    "git": "URL",
+    "grep": "REGEX",
+    "jq": "PROGRAM",
+    "payload": "JSON",
+    "confirm": "NAME",
+    "sort": "COLUMN",
+    "description": "TEXT",
+    "requirement": "PACKAGE",
+    "for": "CONDITION",
+    "final": "SOCKET",
+    "home": "FOLDER",
+    "path": "FOLDER",
+    "state": "URL",
+    "broker": "URL",
+    "timezone": "ZONE",
+    "run-as": "USER",
+}
 """Placeholders for option values in help; other options use their own name."""
 _MEANT = {
-    "retry": "errors retry", "requeue": "errors retry", "purge": "queue purge", "peek": "queue peek",
-    "drain": "agent drain", "migrate": "db migrate", "backfill": "schedule backfill",
-    "rollback": "restore", "deploy": "apply", "worker": "up",
-}  # fmt: skip
+    "retry": "errors retry",
+    "requeue": "errors retry",
+    "purge": "queue purge",
+    "peek": "queue peek",
+    "drain": "agent drain",
+    "migrate": "db migrate",
+    "backfill": "schedule backfill",
+    "rollback": "restore",
+    "deploy": "apply",
+    "worker": "up",
+}
 """What users mean by a word that is no command; similar spelling would suggest something else."""
 _FURTHER_HELP = """flowctl help COMMAND   Show the options and examples of a command
 flowctl help --all     List all commands, and the options of every command
@@ -117,7 +139,8 @@ def load(place: CommandPlace, name: str) -> Any:
     module_name, _, attribute = place.module.partition(":")
     app = getattr(import_module(module_name), attribute or "app")
     command = typer.main.get_command(app)
-    command.name, command.help = name, command.help or place.help
+    command.name = name
+    command.help = command.help or place.help
     return format_help(command)
 
 
@@ -172,8 +195,8 @@ def _placeholder(option: Any, ctx: typer.Context) -> str | None:
         return "N"
     if label not in _TEXTS:
         return None
-    word: str = max(option.opts, key=len).lstrip("-")
-    return _PLACEHOLDERS.get(word, word.upper())
+    name: str = max(option.opts, key=len).lstrip("-")
+    return _PLACEHOLDERS.get(name, name.upper())
 
 
 class HelpGroup(TyperGroup):
@@ -188,7 +211,7 @@ class HelpGroup(TyperGroup):
 
 
 class ListGroup(TyperGroup):
-    """A group whose default command is `ls`: `flowctl errors price` is `flowctl errors ls price`."""
+    """A group whose default command is `ls`: `errors price` is `errors ls price`."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Insert `ls` unless the first word is a command."""

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 OnIdle = Callable[[], float | None]
-"""Called while no input is available; returns the seconds until it is to be called again, or None."""
+"""Called while no input is available; returns the seconds until its next call, or None."""
 
 
 class _Pipe(io.RawIOBase):

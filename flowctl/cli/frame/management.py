@@ -25,7 +25,9 @@ def management_address(management: str) -> str:
     """Return the URL of the management API; reject one with a password on the command line."""
     if redact(management) != management and management != os.environ.get("FLOWCTL_MANAGEMENT"):
         raise InvalidInput(
-            "the URL of --management contains a password, which other users can see on a command line",
-            remedy="set it as FLOWCTL_MANAGEMENT, or omit the password: that of the broker URL is used",
+            "the URL of --management contains a password, "
+            "which other users can see on a command line",
+            remedy="set it as FLOWCTL_MANAGEMENT, or omit the password: "
+            "that of the broker URL is used",
         )
     return management.strip()

@@ -73,16 +73,17 @@ Schemas = Annotated[
 def field_options(
     struct: type[Struct], order: str, *others: type[Struct], is_new: bool = False
 ) -> Callable[[Command], Command]:
-    """Add the options that the fields of structs declare to a command, which gets them as `**given`.
+    """Add the options that the fields of structs declare to a command, as its `**given`.
 
-    The parameters of the command replace options of the same name. `order` lists the parameters that come last in its help. With `is_new` numbers show their default.
+    The parameters of the command replace options of the same name. `order` lists the parameters
+    that come last in its help. With `is_new` numbers show their default.
     """
 
     def decorate(command: Command) -> Command:
         signature = inspect.signature(command, eval_str=True)
-        *own, _given = signature.parameters.values()
+        *explicit, _given = signature.parameters.values()
         last = order.split()
-        names = [parameter.name for parameter in own]
+        names = [parameter.name for parameter in explicit]
         declared = (
             parameter
             for source in (struct, *others)
@@ -90,10 +91,11 @@ def field_options(
             if parameter.name not in names
         )
         parameters = sorted(
-            [*own, *declared],
+            [*explicit, *declared],
             key=lambda parameter: last.index(parameter.name) if parameter.name in last else -1,
         )
-        command.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+        extended = signature.replace(parameters=parameters)
+        command.__signature__ = extended  # type: ignore[attr-defined]
         return command
 
     return decorate
@@ -234,12 +236,12 @@ def schemas_of(texts: list[str]) -> dict[str, str]:
     Raises:
         InvalidInput: a file cannot be read or is not valid JSON.
     """
-    found = {}
+    schemas = {}
     for text in texts:
         argument, _, place = text.rpartition("=")
         content = read_text(place)
-        found[argument] = calls.json_payload(content).body.decode()
-    return found
+        schemas[argument] = calls.json_payload(content).body.decode()
+    return schemas
 
 
 def schedule_of(cron: str, interval: str, payload: str = "") -> Schedule | None:

@@ -37,26 +37,28 @@ _OTHER = lazy_compile(r"[^\x00-\x7f]")
 
 
 def emit(text: str) -> None:
-    """Write data to stdout; on a terminal, remove control sequences, which any text of users may have."""
+    """Write data to stdout; on a terminal without control sequences, which users' text may have."""
     sys.stdout.write(harmless(text) if sys.stdout.isatty() else text)
 
 
 def emit_styled(text: str) -> None:
-    """Write text with flowctl's own colours or cursor movements; its other parts must be `harmless`."""
+    """Write text with flowctl's colours or cursor movements; the rest must be `harmless`."""
     sys.stdout.write(text)
 
 
 def emit_json(text: str) -> None:
-    """Write JSON to stdout; escape control characters and, if stdout is not UTF-8, all non-ASCII ones."""
-    other = (
-        _OTHER.sub(lambda one: json.dumps(one[0])[1:-1], text) if not is_utf8(sys.stdout) else text
+    """Write JSON to stdout; escape control characters and, without UTF-8, all non-ASCII ones."""
+    encodable = (
+        _OTHER.sub(lambda match: json.dumps(match[0])[1:-1], text)
+        if not is_utf8(sys.stdout)
+        else text
     )
-    emit(escape_controls(other))
+    emit(escape_controls(encodable))
 
 
 def emit_yaml(text: str) -> None:
     """Write YAML to stdout; if it is not UTF-8, escape non-ASCII characters."""
-    emit(text if is_utf8(sys.stdout) else _OTHER.sub(lambda one: f"\\U{ord(one[0]):08x}", text))
+    emit(text if is_utf8(sys.stdout) else _OTHER.sub(lambda match: f"\\U{ord(match[0]):08x}", text))
 
 
 def emit_csv(text: str) -> None:
@@ -104,7 +106,7 @@ def is_for_programs(flags: Flags) -> bool:
 
 
 def is_whole(ctx: Context, flags: Flags, *limits: str) -> bool:
-    """Return whether to write all pages: in formats for programs, unless one of these options is given."""
+    """Return whether to write all pages: in formats for programs, without one of these options."""
     return is_for_programs(flags) and not any(is_given(ctx, name) for name in limits)
 
 
@@ -189,10 +191,11 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
             head = to_yaml({"version": VERSION, "kind": page.kind}) + "items:"
             emit(head)
         if page.items:
-            emit_yaml("\n" * is_empty + indent(to_yaml(page.items), "  "))
+            separator = "\n" if is_empty else ""
+            emit_yaml(separator + indent(to_yaml(page.items), "  "))
             is_empty = False
         yield
-    emit(" []\n" * is_empty)
+    emit(" []\n" if is_empty else "")
 
 
 def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
@@ -202,7 +205,7 @@ def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
     for page in pages:
         if not keys:
             keys = tables.keys_of(page.items) or column_keys(page)
-            emit_csv(tables.header(keys) * flags.headers)
+            emit_csv(tables.header(keys) if flags.headers else "")
         emit_csv(tables.rows(builtin(page.items), keys))
         yield
 
@@ -258,14 +261,15 @@ def show_names(names: Iterable[object]) -> None:
 
 
 def show_rows(values: Iterable[Any], flags: Flags) -> None:
-    """Write values as CSV: the keys of objects are columns, other values are in the column `value`."""
+    """Write values as CSV: keys of objects are columns, other values are in the column `value`."""
     from flowctl.portable.formats import tables
 
     rows = [
         value if isinstance(value, dict) else {"value": value} for value in map(builtin, values)
     ]
     if keys := tables.keys_of(rows):
-        emit_csv(tables.header(keys) * flags.headers + tables.rows(rows, keys))
+        header = tables.header(keys) if flags.headers else ""
+        emit_csv(header + tables.rows(rows, keys))
 
 
 def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
@@ -276,7 +280,10 @@ def show_items(kind: str, items: Sequence[Document], flags: Flags) -> None:
 
 @contextmanager
 def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document]], None]]:
-    """Yield a function that writes further items as `show_items` does; a document is completed also after an error."""
+    """Yield a function that writes further items as `show_items` does.
+
+    A document is completed even after an error.
+    """
     is_whole_query = bool(flags.jq) and flags.output is not OutputFormat.JSONL
     pages: list[Table] = []
     next_pages = iter(lambda: pages.pop() if pages else None, None)
@@ -304,7 +311,9 @@ def item_writer(kind: str, flags: Flags) -> Iterator[Callable[[Sequence[Document
 
 
 def show_lines(values: Iterable[Any], flags: Flags) -> None:
-    """Write values, or the results of `--jq` for them, as JSON Lines; strings of `--jq` have no quotes.
+    """Write values, or the results of `--jq` for them, as JSON Lines.
+
+    Strings from `--jq` have no quotes.
 
     Raises:
         InvalidInput: the format is CSV, whose columns must be known in advance.
@@ -314,9 +323,12 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
     if not flags.jq:
         emit_json("".join(json_line(value) for value in values))
         return
-    found = [result for value in values for result in run_jq(builtin(value), flags.jq)]
-    for result in found:
-        emit(f"{result}\n") if isinstance(result, str) else emit_json(json_line(result))
+    results = [result for value in values for result in run_jq(builtin(value), flags.jq)]
+    for result in results:
+        if isinstance(result, str):
+            emit(f"{result}\n")
+        else:
+            emit_json(json_line(result))
 
 
 def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Document) -> None:
@@ -370,24 +382,25 @@ def grid(table: Table, flags: Flags) -> str:
         colalign=["right" if table.columns[index].right else "left" for index in keep],
     )
     lines = [line.rstrip() for line in text.splitlines()]
-    return (
-        "\n".join(colorize_status(line) for line in lines) + "\n"
-        if colorful(flags.color)
-        else "\n".join(lines) + "\n"
-    )
+    if colorful(flags.color):
+        lines = [colorize_status(line) for line in lines]
+    return "\n".join(lines) + "\n"
 
 
 def _import_tabulate() -> ModuleType:
-    """Import tabulate without importlib.metadata and wcwidth, which would take a fifth of the time of a listing.
+    """Import tabulate without importlib.metadata and wcwidth.
 
-    It uses the first only to look up its own version. The second is optional; it gets our widths instead.
+    They would take a fifth of the time of a listing. tabulate uses the first only to look up its
+    own version. The second is optional; it gets our widths instead.
     """
     metadata = ModuleType("importlib.metadata")
     vars(metadata).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
     widths = ModuleType("wcwidth")
     vars(widths).update(wcswidth=text_width.size)
     is_alone = threading.active_count() == 1
-    missing = [one for one in (metadata, widths) if is_alone and one.__name__ not in sys.modules]
+    missing = [
+        module for module in (metadata, widths) if is_alone and module.__name__ not in sys.modules
+    ]
     sys.modules.update({substitute.__name__: substitute for substitute in missing})
     try:
         library = import_module("tabulate")
@@ -409,7 +422,7 @@ _STATUS = lazy_compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
 def colorize_status(line: str) -> str:
     """Return a line with the first status word in it coloured."""
     return _STATUS.sub(
-        lambda found: f"\x1b[{_COLORS[STATUS_TONES[found[1]]]}m{found[1]}\x1b[0m", line, count=1
+        lambda match: f"\x1b[{_COLORS[STATUS_TONES[match[1]]]}m{match[1]}\x1b[0m", line, count=1
     )
 
 

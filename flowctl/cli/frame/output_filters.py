@@ -58,7 +58,10 @@ def run_jq(value: Any, program: str) -> Iterable[Any]:
     try:
         import jq
     except ModuleNotFoundError as error:
-        remedy = "run `pip install jq` in the environment of flowctl, or use a pipe: flowctl ... -o json | jq"
+        remedy = (
+            "run `pip install jq` in the environment of flowctl, "
+            "or use a pipe: flowctl ... -o json | jq"
+        )
         raise InvalidInput("--jq needs the extra `jq`", remedy=remedy) from error
     try:
         return list(jq.compile(program).input_value(value).all())

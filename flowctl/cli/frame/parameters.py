@@ -70,7 +70,8 @@ Tagged = Annotated[
     typer.Option(
         "--tag",
         metavar="[NAME=]VALUE",
-        help="Only runs with this tag; a value alone matches any tag or key (repeatable: all must match).",
+        help="Only runs with this tag; a value alone matches any tag or key "
+        "(repeatable: all must match).",
     ),
 ]
 RanBy = Annotated[
@@ -78,7 +79,8 @@ RanBy = Annotated[
     typer.Option(
         "--ran-by",
         metavar="VERSION",
-        help="Only what this version ran, such as shop/price@7; shop@7 for all processors that it changed.",
+        help="Only what this version ran, such as shop/price@7; "
+        "shop@7 for all processors that it changed.",
     ),
 ]
 CallerSockets = Annotated[

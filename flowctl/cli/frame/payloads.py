@@ -26,7 +26,7 @@ def read_payloads(data: str | None, *, form: Form, arguments: list[str]) -> list
     if arguments:
         if data is not None:
             raise InvalidInput("give DATA or --arg, not both")
-        return [_argument(item, form) for item in arguments]
+        return [_argument(argument, form) for argument in arguments]
     return [form(_content(data))]
 
 
@@ -40,7 +40,9 @@ def form_of(text: bool, raw: bool) -> Form:
     """Return how to convert the data, according to `--text` and `--bytes`."""
     if text and raw:
         raise InvalidInput("give --text or --bytes, not both")
-    return _text if text else calls.bytes_payload if raw else calls.json_payload
+    if text:
+        return _text
+    return calls.bytes_payload if raw else calls.json_payload
 
 
 def _text(content: bytes) -> Payload:
@@ -55,8 +57,8 @@ def _text(content: bytes) -> Payload:
         ) from error
 
 
-def _argument(item: str, form: Form) -> Payload:
-    name, equals, value = item.partition("=")
+def _argument(text: str, form: Form) -> Payload:
+    name, equals, value = text.partition("=")
     if not equals or not name:
-        raise InvalidInput(f'invalid argument "{item}"', remedy="write --arg NAME=JSON")
+        raise InvalidInput(f'invalid argument "{text}"', remedy="write --arg NAME=JSON")
     return structs.replace(form(value.encode()), argument=name)

@@ -28,15 +28,17 @@ from flowctl.text import texts
 
 AHEAD = 64
 """Maximum number of concurrent calls."""
-_PRINT_INTERVAL, _POLL_INTERVAL = 0.02, 1.0
-"""Seconds between checks for replies, and for records, while no input arrives."""
+_PRINT_INTERVAL = 0.02
+"""Seconds between checks for replies while no input arrives."""
+_POLL_INTERVAL = 1.0
+"""Seconds between checks for records while no input arrives."""
 
 
 def lines_of(stream: BinaryIO) -> Iterator[str]:
-    """Go through the lines of an input as they come.
+    """Return an iterator of the lines of an input, which reads them as they arrive.
 
     Raises:
-        InvalidInput: a line is no text.
+        InvalidInput: a line is not text.
     """
     return texts.lines(stream, texts.STDIN)
 
@@ -66,17 +68,17 @@ def target_of(control: Control, word: str) -> balancing.SendTarget:
 
 
 def ids_of(lines: Iterable[str]) -> Iterator[str]:
-    """Go through the call ids in lines: bare ones, or objects as `send -o jsonl` prints them."""
+    """Yield the call IDs in lines: bare ones, or objects as `send -o jsonl` prints them."""
     for line in lines:
-        word = line.strip()
-        if not word:
+        text = line.strip()
+        if not text:
             continue
-        if word.startswith("{"):
+        if text.startswith("{"):
             try:
-                word = str(json.loads(word)["id"])
+                text = str(json.loads(text)["id"])
             except (ValueError, KeyError) as error:
-                raise InvalidInput(f"expected a call ID, got {word[:80]}") from error
-        yield word.removeprefix("call/")
+                raise InvalidInput(f"expected a call ID, got {text[:80]}") from error
+        yield text.removeprefix("call/")
 
 
 class _Flight:
@@ -140,7 +142,7 @@ def call_each(
     form: Callable[[bytes], Payload],
     limit: float,
 ) -> int:
-    """Call for each line of the data, in the given form, and print the results in order; return how many failed.
+    """Make a call for each line of the data; print the results in order; return how many failed.
 
     Raises:
         InvalidInput: a payload cannot be read; what was called before it is printed first.
@@ -179,7 +181,7 @@ class Results:
             show_rows(self._rows, self._flags)
 
     def print(self, control: Control, answer: Answer, *, may_be_stream: bool = True) -> bool:
-        """Print the values and the result of a call, or report how it failed; return whether it failed."""
+        """Print the values and the result of a call, or its failure; return whether it failed."""
         ended = PendingCall([answer.id])
         ended.answer = answer
         reader = streams.StreamReader(control, ended)

@@ -60,7 +60,7 @@ def report_usage(error: Exception, words: Sequence[str]) -> int:
 
 
 def out_of_memory(words: Sequence[str]) -> FlowError:
-    """Return the error of a command that has run out of memory, with the size of a file on stdin."""
+    """Return the error of a command that ran out of memory, with the size of a file on stdin."""
     from flowctl.text.formatting import size
 
     if not any(word == "-" or word.endswith("=-") for word in words):
@@ -69,7 +69,8 @@ def out_of_memory(words: Sequence[str]) -> FlowError:
     length = f" of {size(status.st_size)}" if stat.S_ISREG(status.st_mode) else ""
     return TooLarge(
         f"the input{length} does not fit into the memory of this process",
-        remedy="send its path or URL, its lines with --each, or from Python a FileCopy, which is streamed",
+        remedy="send its path or URL, its lines with --each, or from Python a FileCopy, "
+        "which is streamed",
     )
 
 
@@ -100,7 +101,8 @@ def _print_error(
         body = {"code": code, "kind": kind, "message": message, "hint": remedy, **details}
         text = json.dumps({"error": body}, ensure_ascii=False)
     else:
-        text = "\n".join([f"error: {message}", *lines, *([f"try: {remedy}"] if remedy else [])])
+        hints = [f"try: {remedy}"] if remedy else []
+        text = "\n".join([f"error: {message}", *lines, *hints])
     write_stderr(text + "\n")
 
 

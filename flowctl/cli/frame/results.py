@@ -16,7 +16,7 @@ from flowctl.text.formatting import harmless
 
 
 def write_result(control: Control, result: Value, flags: Flags) -> None:
-    """Write a result: text, bytes, files, arrays and tables unmodified, JSON in the output format."""
+    """Write a result: JSON in the output format; text, bytes, files, arrays, tables unmodified."""
     result = unmarked_value(result)
     if flags.output in (OutputFormat.YAML, OutputFormat.JSON):
         show_document(body_value(whole_result(control, result)), flags)

@@ -1,4 +1,4 @@
-"""The work of `flowctl send`: payloads go out in batches, and their IDs are printed when they are durable."""
+"""The work of `flowctl send`: sends in batches, and prints the IDs when they are durable."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Sender:
     _targets: LastKnown[balancing.SendTarget] = field(default_factory=LastKnown)
 
     def send(self, payloads: Sequence[Payload]) -> None:
-        """Send payloads, and show their calls; also those that a queue accepted before it refused others."""
+        """Send payloads and show their calls, also those accepted before a queue refused others."""
         try:
             with sending(self.control, len(payloads)):
                 if self.canvas is None:
@@ -122,7 +122,8 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
     """Send each line of the data, or of stdin soon after it arrives.
 
     Raises:
-        InvalidInput: a line is invalid. Of a file nothing was sent; of a pipe nothing, or all lines before it.
+        InvalidInput: a line is invalid. Of a file nothing was sent; of a pipe nothing, or all lines
+            before it.
     """
     batch = _PayloadBatch(sender, sender.control.clock)
     if (stream := open_input(data, batch.on_idle)).seekable():

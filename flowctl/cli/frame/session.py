@@ -55,9 +55,9 @@ class Session:
     ) -> Iterator[Control]:
         """Open the control; create an embedded database if it does not exist.
 
-        `prepare` is called before the schema is checked. `timeout` limits all operations together, in
-        seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work,
-        and `allow_older` also that of 0.6.0.
+        `prepare` is called before the schema is checked. `timeout` limits all operations together,
+        in seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this
+        version work, and `allow_older` also that of 0.6.0.
         """
         from flowctl.services.maintenance import database
 
@@ -76,7 +76,10 @@ class Session:
 
     @contextmanager
     def control_for_send(self, timeout: float = 0.0) -> Iterator[Control]:
-        """Do the same as `control` for a command that sends; an error of opening it says that nothing was sent."""
+        """Do the same as `control` for a command that sends.
+
+        An error while opening it reports that nothing was sent.
+        """
         with ExitStack() as stack:
             with sending():
                 control = stack.enter_context(self.control(timeout=timeout, allow_older=True))
@@ -92,7 +95,8 @@ class Session:
             Refused: the user declined.
         """
         name = self.settings.context if self.settings.production else ""
-        if (self.flags.confirm == name) if name else yes:
+        is_confirmed = self.flags.confirm == name if name else yes
+        if is_confirmed:
             return
         if self.flags.confirm and name:
             raise Refused(
@@ -106,7 +110,8 @@ class Session:
         sys.stderr.write(f"{question} [type {name}] " if name else f"{question} [y/N] ")
         sys.stderr.flush()
         answer = sys.stdin.readline().strip()
-        if answer != name if name else answer.lower() not in ("y", "yes"):
+        is_accepted = answer == name if name else answer.lower() in ("y", "yes")
+        if not is_accepted:
             raise Refused("nothing was changed")
 
 

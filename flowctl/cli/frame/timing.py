@@ -28,7 +28,7 @@ def begin(control: Control) -> CallTimes:
 
 @contextmanager
 def show_times(control: Control, times: CallTimes | None) -> Iterator[None]:
-    """End a call, and show its times after the block, which prints the result or raises its failure."""
+    """End a call, and show its times after the block that prints its result or raises."""
     if times is not None:
         times.ended = control.clock.monotonic()
     try:

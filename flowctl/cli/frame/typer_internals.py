@@ -10,7 +10,8 @@ from typing import Any
 import typer
 from typer.core import TyperArgument, TyperCommand, TyperOption
 
-# Typer uses click up to 0.25 and a private copy since, and exports only this one of its errors in all releases.
+# Typer uses click up to 0.25 and a private copy since, and exports only this one of its errors in
+# all releases.
 _ERRORS: dict[str, Any] = {kind.__name__: kind for kind in typer.BadParameter.__mro__}
 CommandLineError: type[Exception] = _ERRORS.get("TyperException") or _ERRORS["ClickException"]
 """The base class of errors in a command line."""
@@ -24,13 +25,13 @@ def error_message(error: Any) -> str:
 
 
 def failed_command(error: Exception) -> str:
-    """Return the command that a usage error is about, such as `flowctl queue ls`; empty if unknown."""
+    """Return the command of a usage error, such as `flowctl queue ls`; empty if unknown."""
     ctx = getattr(error, "ctx", None)
     return ctx.command_path if ctx else ""
 
 
 def completion_script(program: str, variable: str, shell: str) -> str:
-    """Return the completion script of a shell; `--show-completion` has only that of the running one."""
+    """Return the completion script of any shell; `--show-completion` knows only the running one."""
     from typer._completion_shared import get_completion_script
 
     return get_completion_script(prog_name=program, complete_var=variable, shell=shell)
@@ -71,7 +72,8 @@ if hasattr(TyperOption, "get_runtime_param"):
 def _correct_help(kind: Any) -> None:
     r"""Correct the help of releases that use click.
 
-    They lose that of arguments with click 8.5, and some write `\[default: 1]` whenever Rich is installed.
+    They lose that of arguments with click 8.5, and some write `\[default: 1]` whenever Rich is
+    installed.
     """
     create = kind.__init__
     describe = kind.get_help_record
