@@ -62,8 +62,11 @@ def top_border(
     >>> top_border(10, [Span("processors")], [Span("12")]).text
     '╭─ pro… ─╮'
     """
-    tone, named = (Tone.FOCUS, Tone.HEAD) if focused else (Tone.FRAME, Tone.TITLE)
-    titled = [Span(text, named if own is Tone.PLAIN else own) for text, own in title]
+    tone, title_tone = (Tone.FOCUS, Tone.HEAD) if focused else (Tone.FRAME, Tone.TITLE)
+    titled = [
+        Span(text, title_tone if given_tone is Tone.PLAIN else given_tone)
+        for text, given_tone in title
+    ]
     left = _label(titled, width - 4, 1)
     right = _label(note, width - 5 - _size(left), 8)
     rule = "─" * (width - 4 - _size(left) - _size(right))
@@ -76,19 +79,19 @@ def with_scroll_bar(frame: Sequence[Line], top: int, page: int, total: int) -> l
     >>> "".join(row.text[-1] for row in with_scroll_bar(box([], 6, 6, []), 4, 4, 8))
     '╮││┃┃╯'
     """
-    found = list(frame)
+    marked = list(frame)
     rows = len(frame) - 2
     if total > page and rows > 0:
         length = max(1, rows * page // total)
         first = 1 + round((rows - length) * min(1, top / (total - page)))
         for y in range(first, first + length):
-            *spans, edge = found[y].spans
-            found[y] = Line((*spans, Span(" ┃", edge.tone)), found[y].over)
-    return found
+            *spans, edge = marked[y].spans
+            marked[y] = Line((*spans, Span(" ┃", edge.tone)), marked[y].over)
+    return marked
 
 
 def centered(text: str, width: int, height: int, tone: Tone = Tone.STRONG) -> list[Line]:
-    """Return a statement and its advice, which follows a semicolon, in the middle of an empty panel.
+    """Return a statement and the advice after its semicolon, in the middle of an empty panel.
 
     Text between backticks is shown as something to type.
 
@@ -99,7 +102,8 @@ def centered(text: str, width: int, height: int, tone: Tone = Tone.STRONG) -> li
     pieces = [(part, Tone.KEY if n % 2 else Tone.DIM) for n, part in enumerate(advice.split("`"))]
     room = max(8, min(width - 2, 76))
     rows = wrap_words(line((statement, tone)), room)
-    rows += [EMPTY, *wrap_words(line(*pieces), room)] if advice else []
+    if advice:
+        rows += [EMPTY, *wrap_words(line(*pieces), room)]
     placed = [line(" " * ((width - size(r.text)) // 2), *r.spans) if r.spans else r for r in rows]
     return [EMPTY] * ((height - len(rows)) * 2 // 5) + placed
 

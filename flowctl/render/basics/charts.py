@@ -38,8 +38,11 @@ _TONES = {
     **dict.fromkeys(("out", "calls", "results", "running"), Tone.OUT),
     **dict.fromkeys(("in", "inputs", "desired"), Tone.IN),
     **dict.fromkeys(("failed", "dead letters"), Tone.ERROR_LINE),
-    "waiting": Tone.WAITING, "p50": Tone.TIME, "p95": Tone.VALUE, "p99": Tone.PLAIN,
-}  # fmt: skip
+    "waiting": Tone.WAITING,
+    "p50": Tone.TIME,
+    "p95": Tone.VALUE,
+    "p99": Tone.PLAIN,
+}
 _OTHER_TONES = (Tone.VALUE, Tone.TIME, Tone.IN, Tone.PLAIN)
 
 
@@ -122,9 +125,9 @@ def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> 
 
     >>> noon = datetime(2026, 1, 1, 12).astimezone()
     >>> rates = Series("out", (1, 2, 2, 2)), Series("in", (1, 2, 3, 4))
-    >>> found = Chart(name="messages", unit=Unit.PER_SECOND, series=rates,
+    >>> chart = Chart(name="messages", unit=Unit.PER_SECOND, series=rates,
     ...               begin=noon, end=noon + timedelta(seconds=20))
-    >>> for row in draw(found, 26, 6, ascii_only=True): print(row.text.rstrip())
+    >>> for row in draw(chart, 26, 6, ascii_only=True): print(row.text.rstrip())
     # out 2/s  * in 4/s
     4/s+                 *****
        |       ###############
@@ -145,17 +148,19 @@ def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> 
 def stack(
     charts: Sequence[Chart], width: int, height: int, *, ascii_only: bool = False
 ) -> list[Line]:
-    """Return the first of several charts one below the other, in exactly `height` lines of `width` cells.
+    """Return the first charts one below the other, in exactly `height` lines of `width` cells.
 
     If there is no room for two, the lines are labelled sparklines of the series that matter most.
     """
     charts = [chart for chart in charts if chart.series] or charts[:1]
     number = min(len(charts), height // (LEAST_HEIGHT + 1))
     if number < 2 and len(charts) != 1:
-        every = [row for chart in charts for row in _rows_of(chart)]
+        all_rows = [row for chart in charts for row in _rows_of(chart)]
         # Series that are zero all the time give way first.
-        chosen = sorted(range(len(every)), key=lambda n: not any(every[n].series.values))[:height]
-        rows = _sparklines([every[n] for n in sorted(chosen)], width, ascii_only)
+        chosen = sorted(range(len(all_rows)), key=lambda n: not any(all_rows[n].series.values))[
+            :height
+        ]
+        rows = _sparklines([all_rows[n] for n in sorted(chosen)], width, ascii_only)
         return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
     # A chart of zeros leaves its room to the others.
     charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts
@@ -182,7 +187,11 @@ def _rows_of(chart: Chart) -> list[_Row]:
     known = [value for series in chart.series for value in series.values if value is not None]
     low = min([0.0, *known])
     high = max([0.0, *known])
-    base = 1024 if chart.unit in _BYTES else 60 if chart.unit is Unit.SECONDS and high > 60 else 10
+    base = 10
+    if chart.unit in _BYTES:
+        base = 1024
+    elif chart.unit is Unit.SECONDS and high > 60:
+        base = 60
     least = _LEAST_TOPS.get(chart.unit, 0.0 if low or high else 1.0)
     low = -_round_up(-low, base)
     top = max(least, _round_up(high, base))
@@ -211,15 +220,15 @@ def _sparklines(rows: Sequence[_Row], width: int, ascii_only: bool) -> list[Line
     values = [format_value(row.series.last, row.unit) for row in rows]
     left, right = (max(map(text_width.size, texts), default=0) for texts in (names, values))
     room = width - left - right - 2
-    found = []
+    lines = []
     for row, name, value in zip(rows, names, values, strict=True):
-        above = [None if item is None else item - row.low for item in row.series.values]
+        above = [None if sample is None else sample - row.low for sample in row.series.values]
         bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only) + " "
         label = text_width.pad(name, left + 1)
-        found.append(
+        lines.append(
             line((label, Tone.DIM), (bars if room > 0 else "", row.tone), value.rjust(right))
         )
-    return found
+    return lines
 
 
 def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
@@ -294,16 +303,16 @@ def _stretch(values: Values, number: int) -> list[float | None]:
     """
     if not 1 < len(values) < number:
         return fit_values(values, number)
-    found: list[float | None] = []
+    stretched: list[float | None] = []
     for column in range(number):
         index, share = divmod(column * (len(values) - 1) / (number - 1), 1)
         left = values[int(index)]
         right = values[min(int(index) + 1, len(values) - 1)]
         if left is None or right is None:
-            found.append(left if share <= 0.5 else right)
+            stretched.append(left if share <= 0.5 else right)
         else:
-            found.append(left + (right - left) * share)
-    return found
+            stretched.append(left + (right - left) * share)
+    return stretched
 
 
 def _times(begin: datetime, end: datetime, cells: int) -> str:
@@ -319,4 +328,5 @@ def _times(begin: datetime, end: datetime, cells: int) -> str:
 
 
 def _level(value: float, top: float, most: int) -> int:
+    """Return the level from 0 to `most` that a value has on a scale up to `top`."""
     return min(most, max(0, round(value / top * most)))

@@ -1,7 +1,7 @@
 """Selection and order of the columns of a table, by key or by a path into its documents. Pure.
 
-A path such as `labels.zone` or `resources.load` selects a nested value, so every value of `-o json` can
-be a column.
+A path such as `labels.zone` or `resources.load` selects a nested value, so every value of `-o json`
+can be a column.
 """
 
 from __future__ import annotations
@@ -48,10 +48,10 @@ def value_at(document: Mapping[str, Any], key: str) -> Any:
     """
     if key in document:
         return document[key]
-    found: Any = document
-    for word in key.split("."):
-        found = found.get(word) if isinstance(found, Mapping) else None
-    return found
+    value: Any = document
+    for part in key.split("."):
+        value = value.get(part) if isinstance(value, Mapping) else None
+    return value
 
 
 class Listed(Protocol):
@@ -102,13 +102,16 @@ def columns_of(
     table: Listed, picks: Sequence[Pick], items: Sequence[Mapping[str, Any]]
 ) -> tuple[Column, ...]:
     """Return the selected columns; paths to numbers are right-aligned."""
-    own = {column.key: column for column in table.columns}
-    picks = [replace(pick, key=current(pick.key, own)) for pick in picks]
+    by_key = {column.key: column for column in table.columns}
+    picks = [replace(pick, key=current(pick.key, by_key)) for pick in picks]
     return tuple(
         replace(
-            own[pick.key], title=pick.title or own[pick.key].title, wide=False, width=pick.width
+            by_key[pick.key],
+            title=pick.title or by_key[pick.key].title,
+            wide=False,
+            width=pick.width,
         )
-        if pick.key in own
+        if pick.key in by_key
         else _path_column(pick, items)
         for pick in picks
     )
@@ -124,9 +127,11 @@ def cells_of(
     table: Listed, picks: Sequence[Pick], cells: Sequence[str], item: Mapping[str, Any]
 ) -> tuple[str, ...]:
     """Return the cells of a row under the columns that were picked."""
-    own = {column.key: place for place, column in enumerate(table.columns)}
-    keys = [current(pick.key, own) for pick in picks]
-    return tuple(cells[own[key]] if key in own else plain(value_at(item, key)) for key in keys)
+    positions = {column.key: place for place, column in enumerate(table.columns)}
+    keys = [current(pick.key, positions) for pick in picks]
+    return tuple(
+        cells[positions[key]] if key in positions else plain(value_at(item, key)) for key in keys
+    )
 
 
 def only(table: Table, picks: Iterable[Pick]) -> Table:

@@ -14,4 +14,4 @@ def escape_controls(text: str) -> str:
     >>> print(escape_controls('"\x9b2J"'))
     "\u009b2J"
     """
-    return _RAW.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _RAW.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

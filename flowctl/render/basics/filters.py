@@ -1,10 +1,11 @@
 """The filter language of tables, entered after `/` or with `--filter`.
 
-Terms are separated by spaces, and a row must match all of them: `text` is a regular expression over each cell
-(case-sensitive if it contains a capital), `!text` excludes matches, `~text` is a fuzzy match, `key=value` and
-`key!=value` compare a column, a label or a path such as `labels.zone` (`*` is a wildcard), `key>n` `<` `>=` `<=` compare
-numbers: `ready>1k`, `memory>200MiB`, `duration>1.5s`. Quotes enclose a term with spaces. An invalid regular
-expression is searched literally, so that an unfinished one does not hide all rows.
+Terms are separated by spaces, and a row must match all of them: `text` is a regular expression over
+each cell (case-sensitive if it contains a capital), `!text` excludes matches, `~text` is a fuzzy
+match, `key=value` and `key!=value` compare a column, a label or a path such as `labels.zone` (`*`
+is a wildcard), `key>n` `<` `>=` `<=` compare numbers: `ready>1k`, `memory>200MiB`, `duration>1.5s`.
+Quotes enclose a term with spaces. An invalid regular expression is searched literally, so that an
+unfinished one does not hide all rows.
 """
 
 from __future__ import annotations
@@ -55,15 +56,17 @@ def parse(text: str, keys: Sequence[str] = ()) -> Filter:
     """
     tests = []
     notes = []
-    for found in _WORD.finditer(text.strip()):
-        quoted, bare = found.groups()
+    for match in _WORD.finditer(text.strip()):
+        quoted, bare = match.groups()
         test, note = _contains(quoted) if bare is None else _test(bare, keys)
         tests.append(test)
-        notes += [note] if note else []
+        if note:
+            notes.append(note)
     return Filter(text.strip(), tuple(tests), "; ".join(notes))
 
 
 def _test(word: str, keys: Sequence[str]) -> tuple[Test, str]:
+    """Return the test for one term of a filter, and a warning or an empty text."""
     if word.startswith("!") and len(word) > 1:
         inner, note = _test(word[1:], keys)
         return lambda text, document: not inner(text, document), note
@@ -145,8 +148,8 @@ def _ranks(value: object, number: float, compare: Callable[[float, float], bool]
 
 def _is_any(document: Mapping[str, Any], key: str, matches: Callable[[str], Any]) -> bool:
     known = key in document or key.partition(".")[0] in document
-    found = value_at(document, key) if known else _label(document, key)
-    values = found if isinstance(found, list) else [found]
+    stored = value_at(document, key) if known else _label(document, key)
+    values = stored if isinstance(stored, list) else [stored]
     return any(matches(_as_text(value)) is not None for value in values)
 
 

@@ -27,17 +27,18 @@ def numbered(code: str, most: int | None = None) -> list[Line]:
     rows = code.removesuffix("\n").split("\n")
     width = len(str(len(rows)))
     shown = highlight([printable(row.rstrip()) for row in rows[:most]])
-    found = [
+    lines = [
         Line((Span(f"{n:>{width}}  ", Tone.DIM), *row.spans)) for n, row in enumerate(shown, 1)
     ]
-    left_out = Line((Span(f"and {len(rows) - len(found):,} more lines", Tone.DIM),))
-    return found if len(found) == len(rows) else [*found, left_out]
+    left_out = Line((Span(f"and {len(rows) - len(lines):,} more lines", Tone.DIM),))
+    return lines if len(lines) == len(rows) else [*lines, left_out]
 
 
 def highlight(rows: list[str]) -> list[Line]:
     """Return the lines of Python code with tones.
 
-    Each function or class is analysed separately and only if it changed, so that typing in long code stays fast.
+    Each function or class is analysed separately and only if it changed, so that typing in long
+    code stays fast.
     """
     starts = [
         number
@@ -45,7 +46,7 @@ def highlight(rows: list[str]) -> list[Line]:
         if number and row.startswith(_BEGINNINGS) and not rows[number - 1].startswith("@")
     ]
     ends = zip([0, *starts], [*starts, len(rows)], strict=True)
-    return [found for first, last in ends for found in _lines("\n".join(rows[first:last]))]
+    return [toned for first, last in ends for toned in _lines("\n".join(rows[first:last]))]
 
 
 @lru_cache(maxsize=1024)

@@ -1,7 +1,7 @@
 """`views.toml`: the columns, widths and sort order of tables.
 
     [processors]                      # a listing of the cockpit
-    columns = ["name", "status", "concurrency", "labels.zone", {key = "error", width = 40, title = "WHY"}]
+    columns = ["name", "concurrency", "labels.zone", {key = "error", width = 40, title = "WHY"}]
     sort = "-concurrency"
 
     [ls.queues]                       # the same for `flowctl ls queues`
@@ -50,22 +50,21 @@ class Layouts(Struct, frozen=True):
         """
         look = self.of(listing)
         used_keys = [("columns", pick.key) for pick in look.columns]
-        used_keys += [("sort", look.sort)] if look.sort else []
+        if look.sort:
+            used_keys.append(("sort", look.sort))
         for part, key in used_keys:
             if wrong := complaint(table, key.removeprefix("-")):
                 place = [*listing.split("."), part]
                 remedy = "one of " + ", ".join(column_keys(table))
                 raise self.source.wrong(place, wrong, remedy=remedy, word=key)
         key = look.sort.removeprefix("-")
-        return (
-            replace(look, sort=look.sort.replace(key, current(key, column_keys(table))))
-            if key
-            else look
-        )
+        if not key:
+            return look
+        return replace(look, sort=look.sort.replace(key, current(key, column_keys(table))))
 
 
 def layouts_of(source: Written, views: Iterable[str] = ()) -> Layouts:
-    """Return the layouts in a file; `views` are the words of the listings of the cockpit, where known.
+    """Return the layouts in a file; `views` are the names of the cockpit's listings, if known.
 
     Raises:
         Misconfigured: it is invalid, or contains unknown names.
@@ -73,9 +72,9 @@ def layouts_of(source: Written, views: Iterable[str] = ()) -> Layouts:
     looks = {}
     for name, value in source.document.items():
         if name == _SHELL:
-            for kind, own in _table(source, [name], value).items():
+            for kind, declaration in _table(source, [name], value).items():
                 _check_name(source, [name, kind], kind, [words[0] for words in KINDS.values()])
-                looks[f"{name}.{kind}"] = _look(source, [name, kind], own)
+                looks[f"{name}.{kind}"] = _look(source, [name, kind], declaration)
         else:
             _check_name(source, [name], name, [*views, _SHELL] if views else ())
             looks[name] = _look(source, [name], value)
@@ -126,6 +125,7 @@ def _pick(source: Written, place: list[str], value: Any) -> Pick:
 
 
 def _odd(source: Written, place: list[str], value: Any) -> Misconfigured:
+    """Return the error for an invalid column."""
     return source.wrong(
         place,
         f"invalid column {value!r}",

@@ -77,15 +77,15 @@ def wrap_words(whole: Line, width: int) -> list[Line]:
     >>> [piece.text for piece in wrap_words(line("ab"), 0)]
     ['a', 'b']
     """
-    found = []
+    rows = []
     cells = whole.cells()
     width = max(1, width)
     while len(cells) > width:
         edge = seam(cells, width)
         space = next((n for n in range(edge, width // 2, -1) if cells[n - 1][0] == " "), edge)
-        found.append(join_cells(cells[:space], whole.over))
+        rows.append(join_cells(cells[:space], whole.over))
         cells = cells[space:]
-    return [*found, join_cells(cells, whole.over)]
+    return [*rows, join_cells(cells, whole.over)]
 
 
 def seam(cells: Sequence[tuple[str, Tone]], at: int) -> int:
@@ -119,11 +119,11 @@ def runs(before: Line, after: Line) -> list[tuple[int, int]]:
     start = sum(size(span.text) for span in before.spans[:same])
     left = Line(before.spans[same:]).cells()
     right = Line(after.spans[same:]).cells()
-    found: list[tuple[int, int]] = []
+    ranges: list[tuple[int, int]] = []
     differences = starmap(ne, zip_longest(left, right, fillvalue=(" ", Tone.PLAIN)))
     for x in compress(count(start), differences):
-        if found and x - found[-1][1] < NEAR:
-            found[-1] = (found[-1][0], x + 1)
+        if ranges and x - ranges[-1][1] < NEAR:
+            ranges[-1] = (ranges[-1][0], x + 1)
         else:
-            found.append((x, x + 1))
-    return found
+            ranges.append((x, x + 1))
+    return ranges

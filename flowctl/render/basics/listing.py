@@ -66,7 +66,7 @@ def board(table: Table) -> Board:
     """Return a table as rows with identity; control characters in recorded texts are replaced."""
     keys = [column.key for column in table.columns]
     narrow = [index for index, column in enumerate(table.columns) if not column.wide]
-    seen: dict[str, int] = {}
+    occurrences: dict[str, int] = {}
     rows = []
     for name, cells, document in zip(table.names, table.rows, table.items, strict=True):
         network = str(document.get("network") or "")
@@ -75,8 +75,8 @@ def board(table: Table) -> Board:
             if network and not name.startswith(queue_prefix(network))
             else name
         )
-        seen[key] = seen.get(key, 0) + 1
-        key = key if seen[key] == 1 else f"{key}#{seen[key]}"
+        occurrences[key] = occurrences.get(key, 0) + 1
+        key = key if occurrences[key] == 1 else f"{key}#{occurrences[key]}"
         shown = tuple(cell if cell.isprintable() else printable(cell) for cell in cells)
         tones = tuple(tone_in(column_key, document) for column_key in keys)
         text = "\n".join(shown[index] for index in narrow)
@@ -85,7 +85,10 @@ def board(table: Table) -> Board:
 
 
 def in_order(table: Table, keys: Sequence[str]) -> Table:
-    """Return a table with these columns first, in this order; the first ones stay visible on narrow screens."""
+    """Return a table with these columns first, in this order.
+
+    The first columns stay visible on narrow screens.
+    """
     known = [column.key for column in table.columns]
     first = [known.index(key) for key in keys if key in known]
     places = [*first, *(n for n in range(len(known)) if n not in first)]
@@ -99,10 +102,11 @@ def in_order(table: Table, keys: Sequence[str]) -> Table:
 def rows_to_read(
     depths: Sequence[int], now: int, seen: int, shown: int, *, is_filtered: bool
 ) -> int:
-    """Return how many rows to read, one of `depths`: more when the end becomes visible, fewer again when
-    the cursor is back at the beginning.
+    """Return how many rows to read, one of `depths`.
 
-    `seen` of the `shown` rows are above the lower edge; `is_filtered` tells that a filter is active.
+    They become more when the end is visible, and fewer again when the cursor is back at the
+    beginning. `seen` of the `shown` rows are above the lower edge; `is_filtered` is whether a
+    filter is active.
 
     >>> [rows_to_read((300, 1000), 300, seen, 300, is_filtered=False) for seen in (40, 300)]
     [300, 1000]
@@ -182,13 +186,16 @@ class ColumnSlot:
 
 
 def widths(whole: Board, rows: Sequence[Row], floor: Mapping[str, int]) -> dict[str, int]:
-    """Return the natural width of each column, never less than before (`floor`), so that columns do not jitter."""
-    found = {}
+    """Return the natural width of each column.
+
+    It is never less than before (`floor`), so that columns do not jitter.
+    """
+    by_title = {}
     for index, column in enumerate(whole.columns):
         longest = max((size(row.cells[index]) for row in rows), default=0)
         natural = max(len(column.title) + 1, longest, floor.get(column.title, 0))
-        found[column.title] = min(natural, column.width or natural)
-    return found
+        by_title[column.title] = min(natural, column.width or natural)
+    return by_title
 
 
 def fit(
@@ -215,12 +222,12 @@ def fit(
         if _is_uninformative(whole, shown or whole.rows, index, column.key)
     }
     kept = _fitting_columns(chosen, silent if whole.rows else set(), width)
-    spare = width - sum(_least(own) + GAP for _, _, own in kept) + GAP
+    spare = width - sum(_least(full_width) + GAP for _, _, full_width in kept) + GAP
     slots = []
     x = 0
-    for index, column, own in kept:
-        given = min(own, _least(own) + max(0, spare))
-        spare -= given - _least(own)
+    for index, column, full_width in kept:
+        given = min(full_width, _least(full_width) + max(0, spare))
+        spare -= given - _least(full_width)
         given = max(1, min(given, width - x))
         slots.append(ColumnSlot(index, x, given, column.right, column.key))
         x += given + GAP
@@ -239,18 +246,18 @@ def _fitting_columns(
 ) -> list[tuple[int, Column, int]]:
     """Return the columns that fit; names and problems have priority."""
 
-    def rank(item: tuple[int, Column, int]) -> tuple[bool, bool, int]:
-        return item[0] in silent, item[1].key not in _FIRST, item[0]
+    def rank(candidate: tuple[int, Column, int]) -> tuple[bool, bool, int]:
+        return candidate[0] in silent, candidate[1].key not in _FIRST, candidate[0]
 
     ranked = sorted(chosen, key=rank)
     used = -GAP
     kept: list[tuple[int, Column, int]] = []
-    for item in ranked:
-        used += _least(item[2]) + GAP
+    for candidate in ranked:
+        used += _least(candidate[2]) + GAP
         if used <= width or not kept:
-            kept.append(item)
+            kept.append(candidate)
         else:
-            used -= _least(item[2]) + GAP
+            used -= _least(candidate[2]) + GAP
     return sorted(kept)
 
 
@@ -258,6 +265,7 @@ _FIRST = frozenset({"name", "status", "ready", "error", "reason", "failure", "ob
 
 
 def _least(size: int) -> int:
+    """Return the width to which a column of this natural width may be cut."""
     return size if size <= _LONG else max(LEAST, _LONG)
 
 
@@ -300,7 +308,7 @@ def elide(text: str, width: int) -> str:
 
 
 def follow(before: Sequence[str], key: str, after: Sequence[str]) -> int:
-    """Return the new row of the cursor: its object, or the nearest remaining one if that is gone."""
+    """Return the new row of the cursor: its object, or the nearest one if that is gone."""
     if key in after:
         return after.index(key)
     if key not in before:

@@ -76,8 +76,8 @@ def hex_dump(body: bytes) -> str:
     rows = []
     for begin in range(0, len(body), _ROW):
         part = body[begin : begin + _ROW]
-        seen = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in part)
-        rows.append(f"{begin:08x}  {part.hex(' '):<47}  |{seen}|")
+        characters = "".join(chr(byte) if 32 <= byte < 127 else "." for byte in part)
+        rows.append(f"{begin:08x}  {part.hex(' '):<47}  |{characters}|")
     return "\n".join(rows)
 
 

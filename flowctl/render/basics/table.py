@@ -1,7 +1,7 @@
 """Tables: text cells and JSON documents from one description of the fields.
 
-A `Field` defines a column; its cell and its key in the JSON document come from the same value. Keys are
-only added to documents: `VERSION` changes when a key is removed or changes its meaning.
+A `Field` defines a column; its cell and its key in the JSON document come from the same value. Keys
+are only added to documents: `VERSION` changes when a key is removed or changes its meaning.
 """
 
 from __future__ import annotations
@@ -149,13 +149,13 @@ def build(
     )
 
 
-def tables(found: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -> Iterator[Table]:
+def tables(pages: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -> Iterator[Table]:
     """Yield the table of each page with rows; one empty table if there are none."""
     is_empty = True
-    for some in found:
-        if some:
+    for page in pages:
+        if page:
             is_empty = False
-            yield view(some)
+            yield view(page)
     if is_empty:
         yield view([])
 
@@ -189,13 +189,13 @@ def to_document(value: object) -> Any:
 _KINDS = {"Processor": "processor", "Deployment": "deployment", "Agent": "agent"}
 
 
-def _add_synonyms(value: object, found: Any) -> Any:
+def _add_synonyms(value: object, converted: Any) -> Any:
     if isinstance(value, list | tuple):
-        return [_add_synonyms(*pair) for pair in zip(value, found, strict=True)]
+        return [_add_synonyms(*pair) for pair in zip(value, converted, strict=True)]
     if not isinstance(value, msgspec.Struct):
-        return found
+        return converted
     fields = by_stored_name(value)
-    document = {key: _add_synonyms(fields[key], item) for key, item in found.items()}
+    document = {key: _add_synonyms(fields[key], item) for key, item in converted.items()}
     kind = _KINDS.get(type(value).__name__.removesuffix("Spec"))
     return with_current(kind, document) if kind else document
 

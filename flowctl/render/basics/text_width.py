@@ -31,15 +31,15 @@ def split(text: str) -> list[str]:
     """
     if text.isascii() or not _UNUSUAL.search(text):
         return list(text)
-    found: list[str] = []
+    cells: list[str] = []
     for char in text:
         width = _width(char)
         if width:
-            found += [char, ""][:width]
-        elif found:
-            at = -1 if found[-1] else -2
-            found[at] += char
-    return found
+            cells += [char, ""][:width]
+        elif cells:
+            at = -1 if cells[-1] else -2
+            cells[at] += char
+    return cells
 
 
 def size(text: str) -> int:

@@ -61,8 +61,10 @@ _STATES = frozenset({"status", "action", "verdict"})
 def tone_of(key: str, value: object) -> Tone:
     """Return the tone of a value by its key.
 
-    >>> str(tone_of("status", "failed")), str(tone_of("error", "no module")), str(tone_of("cpus", 2))
-    ('bad', 'bad', 'plain')
+    >>> str(tone_of("status", "failed")), str(tone_of("error", "no module"))
+    ('bad', 'bad')
+    >>> str(tone_of("cpus", 2))
+    'plain'
     """
     if key in _STATES:
         return STATUS_TONES.get(str(value), Tone.PLAIN)
@@ -83,7 +85,9 @@ def tone_of_load(value: float) -> Tone:
     >>> str(tone_of_load(40)), str(tone_of_load(85)), str(tone_of_load(99))
     ('note', 'warn', 'bad')
     """
-    return Tone.BAD if value >= 95 else Tone.WARN if value >= 80 else Tone.NOTE
+    if value >= 95:
+        return Tone.BAD
+    return Tone.WARN if value >= 80 else Tone.NOTE
 
 
 def tone_in(key: str, document: Mapping[str, Any]) -> Tone:

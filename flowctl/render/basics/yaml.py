@@ -38,7 +38,8 @@ def _lines(value: Any, depth: int) -> Iterator[str]:
 def _entry(head: str, item: Any, depth: int) -> Iterator[str]:
     if isinstance(item, str) and _TEXT.fullmatch(item):
         yield f"{head} |"
-        yield from ("  " * (depth + 1) * bool(text) + text for text in item.splitlines())
+        indent = "  " * (depth + 1)
+        yield from (indent + text if text else "" for text in item.splitlines())
     elif not isinstance(item, dict | list | tuple) or not item:
         yield f"{head} {_scalar(item)}"
     elif head.endswith("-"):
@@ -55,6 +56,6 @@ def _scalar(value: Any) -> str:
         return value
     text = json.dumps(value, ensure_ascii=False)
     if isinstance(value, float):
-        # YAML takes 1e+16 for text, JSON writes it so.
+        # YAML would read 1e+16, as JSON writes it, as text.
         return text if "." in text or "e" not in text else text.replace("e", ".0e")
-    return _ODD.sub(lambda found: f"\\U{ord(found[0]):08x}", text)
+    return _ODD.sub(lambda match: f"\\U{ord(match[0]):08x}", text)

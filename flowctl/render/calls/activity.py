@@ -31,7 +31,8 @@ _ENVELOPE = re.compile(r'(?:, ?)?"\$(?:celery|django)": ?\{.*')
 """The last entry of the input of such a task, which is no argument."""
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
 _BEFORE = len("12:00:00 ✓ 29.1ms ")
-_INPUT_BYTES, _INPUT_LINES = 4_000, 200
+_INPUT_BYTES = 4_000
+_INPUT_LINES = 200
 """Limits of an input in the panel; the page of its call has all of it."""
 _LEAST_CUT = MAX_LISTED_INPUT * 3 // 4
 """Bytes from which a listed input may be only the beginning; they are recorded as base64."""
@@ -40,18 +41,24 @@ _LEAST_CUT = MAX_LISTED_INPUT * 3 // 4
 def call_lines(activity: Activity, width: int) -> list[Line]:
     """Return a line for each call: time, outcome, duration, and its error or else its input."""
     has_several = len({call.socket for call in activity.calls}) > 1
-    found = []
+    lines = []
     for call in activity.calls:
         sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
         given = activity.inputs.get(call.id)
-        socket = f"{short_name_of(call.socket)} " * has_several
+        socket = f"{short_name_of(call.socket)} " if has_several else ""
         text = _preview(given, width - _BEFORE - len(socket)) if given else str(call.status)
         what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
         took = "" if call.duration is None else duration(call.duration)
-        found.append(
-            line((_time(call), Tone.DIM), (f" {sign} ", tone), (f"{took:>6} ", Tone.TIME), (socket, Tone.NAME), what)
-        )  # fmt: skip
-    return found
+        lines.append(
+            line(
+                (_time(call), Tone.DIM),
+                (f" {sign} ", tone),
+                (f"{took:>6} ", Tone.TIME),
+                (socket, Tone.NAME),
+                what,
+            )
+        )
+    return lines
 
 
 def _preview(given: Value, width: int) -> str:
@@ -73,16 +80,25 @@ def _preview(given: Value, width: int) -> str:
         return text
     short = _FIELD.sub(lambda field: f" {field[1]}={field[2] or ''}", text)
     if len(short) > width + len("{ }"):
-        short = _FIELD.sub(lambda f: f" {f'{f[1]}=' * (f.start() == 1)}{f[2] or ''}", text)
+        short = _FIELD.sub(_named_if_first, text)
     return short.replace("{ ", "{")[1:].removesuffix("}")
+
+
+def _named_if_first(field: re.Match[str]) -> str:
+    """Return the value of a JSON field; only the first field of an object keeps its name."""
+    name = f"{field[1]}=" if field.start() == 1 else ""
+    return f" {name}{field[2] or ''}"
 
 
 def failure_lines(
     failures: Sequence[tuple[LatestFailure, Explanation | None]], width: int, height: int
 ) -> list[Line]:
-    """Return error, causes, input and traceback of each failure; the innermost frame of the first is within `height`.
+    """Return error, causes, input and traceback of each failure.
 
-    The card has the present number of failures. These were read earlier, so they state only their shares.
+    The innermost frame of the first is within `height`.
+
+    The card has the present number of failures. These were read earlier, so they state only their
+    shares.
     """
     total = sum(latest.calls for latest, _ in failures)
     blocks = (_failure(latest, causes, total, width, height) for latest, causes in failures)
@@ -107,7 +123,7 @@ def _failure(
     causes = _causes(explained)[: 1 if is_low else None] if explained else ()
     head = [
         *error,
-        *(row for one in causes for row in wrap_words(line((one, Tone.STRONG)), width)),
+        *(row for cause in causes for row in wrap_words(line((cause, Tone.STRONG)), width)),
         *([] if is_low else [line((about, Tone.DIM)), EMPTY]),
         *wrap_words(line(("input ", Tone.TITLE), given), width),
         *([] if is_low else [EMPTY]),
@@ -116,7 +132,8 @@ def _failure(
     trace = traceback_lines(call.failure) if call.failure else []
     frames: list[list[Line]] = [[]]
     for row in trace:
-        frames += [[]] * row.text.startswith("  File")
+        if row.text.startswith("  File"):
+            frames.append([])
         frames[-1] += _fitted(row, width)
     # Outer frames give way, as the cause is at the end; enlarged, the panel has room for them.
     while len(frames) > 2 and len(head) + sum(map(len, frames)) > height:
@@ -133,7 +150,7 @@ def _causes(explained: Explanation) -> list[str]:
 
 
 def _fitted(row: Line, width: int) -> list[Line]:
-    """Return a line of a traceback within a width: a long path loses its start, and carets are dropped."""
+    """Return a line of a traceback within a width, without carets; a long path loses its start."""
     text = row.text
     if not text.strip(" ^~"):
         return []
@@ -141,9 +158,9 @@ def _fitted(row: Line, width: int) -> list[Line]:
         return [row]
     if place := _PLACE.fullmatch(text):
         short = "{}:{} in {}".format(*place.groups())
-        return [
-            line((f"  {short if len(short) < width - 1 else f'…{short[3 - width :]}'}", Tone.DIM))
-        ]
+        if len(short) >= width - 1:
+            short = f"…{short[3 - width :]}"
+        return [line((f"  {short}", Tone.DIM))]
     indent = " " * min(4, len(text) - len(text.lstrip()))
     pieces = wrap_words(line((text.strip(), row.spans[0].tone)), max(8, width - len(indent)))
     return [line(indent, *piece.spans) for piece in pieces]

@@ -41,29 +41,33 @@ _FIELDS = (
     Field("run_id", show=_id, title="RUN", wide=True),
     Field("network", wide=True),
 )
-_VALUE = Field("value", lambda found: body_text(found.value) if found.value else _HIDDEN)
+_VALUE = Field("value", lambda approval: body_text(approval.value) if approval.value else _HIDDEN)
 
 
-def approvals(found: Sequence[Approval], now: datetime, *, is_cut: bool = False) -> Table:
+def approvals(pending: Sequence[Approval], now: datetime, *, is_cut: bool = False) -> Table:
     """Return the table of approvals; its documents have the whole values."""
-    footer = f"the oldest {len(found):,}; --page 2 lists the next" if is_cut else ""
-    table = build("approvals", (*_FIELDS, _VALUE), found, now, name=lambda a: a.id, footer=footer)
-    for document, approval in zip(table.items, found, strict=True):
+    footer = f"the oldest {len(pending):,}; --page 2 lists the next" if is_cut else ""
+    table = build("approvals", (*_FIELDS, _VALUE), pending, now, name=lambda a: a.id, footer=footer)
+    for document, approval in zip(table.items, pending, strict=True):
         document["value"] = approval.value and body_value(approval.value)
     return table
 
 
-def approval_sheet(found: Approval, now: datetime) -> Sheet:
+def approval_sheet(approval: Approval, now: datetime) -> Sheet:
     """Return everything about one approval."""
-    (document,) = approvals([found], now).items
-    text = value_text(found.value)
+    (document,) = approvals([approval], now).items
+    text = value_text(approval.value)
     return Sheet(
-        "approval", found.id, properties(_FIELDS, found, now), document, texts=(("Value", text),)
+        "approval",
+        approval.id,
+        properties(_FIELDS, approval, now),
+        document,
+        texts=(("Value", text),),
     )
 
 
 def value_text(value: Value | None) -> str:
-    """Return a value for the person who decides: each omission is named, and no character is invisible."""
+    """Return a value for the person who decides: omissions are named, no character is invisible."""
     if value is None:
         return _HIDDEN
     value = with_descriptions(value)
@@ -101,7 +105,7 @@ def _shortened(text: str, most: int) -> str:
 
 
 def _visible(character: str) -> str:
-    """Return a character, or its escape sequence if it has no shape or changes the writing direction."""
+    """Return a character, or its escape if it has no shape or changes the writing direction."""
     if character.isprintable() or character in "\n\t" or unicodedata.category(character) == "Zs":
         return character
     return json.dumps(character)[1:-1]

@@ -194,8 +194,8 @@ runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
 
 def summarize_run(values: Sequence[Call]) -> RunRow:
     """Return the row of the run that these calls make up."""
-    own = (call for call in values if call.run_id == values[0].run_id)  # a trace has others, too
-    first = min(own, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
+    of_run = (call for call in values if call.run_id == values[0].run_id)  # a trace has others, too
+    first = min(of_run, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
     begins = [moment for call in values if (moment := began(call))]
     ends = [moment for call in values if (moment := call_end(call))]
     return RunRow(
@@ -253,7 +253,8 @@ def body_text(value: Value, limit: int = _PREVIEW) -> str:
 def body_value(value: Value) -> Any:
     r"""Return a body as a JSON value: the value itself, text, or base64 for bytes.
 
-    JSON that is too deep, or that has half a surrogate pair, stays text: no document could contain its value.
+    JSON that is too deep, or that has half a surrogate pair, stays text: no document could contain
+    its value.
 
     >>> [body_value(Value(body=text, content_type=JSON)) for text in (b'"\\u00e9"', b'"\\ud83d"')]
     ['é', '"\\ud83d"']
@@ -299,7 +300,8 @@ _UNDELAYED = tuple(replace(field, wide=field.wide or field.show is _due) for fie
 def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False) -> Table:
     """Return the table of messages that wait in a queue; documents hold the whole body.
 
-    Due times are a wide column if there are none, and in the pages of a listing, which must all be alike.
+    Due times are a wide column if there are none, and in the pages of a listing, which must all be
+    alike.
     """
     has_due_times = not is_page and any(message.delayed_until for message in values)
     fields = MESSAGES if has_due_times else _UNDELAYED
@@ -382,7 +384,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
         properties=(
             ("id", call.id),
             ("run", call.run_id),
-            *(item for item in properties(CALLS[1:], call, now) if item[0] != "run id"),
+            *(pair for pair in properties(CALLS[1:], call, now) if pair[0] != "run id"),
             *tags_property(records.tags),
             *((("waits", waits),) if waits else ()),
         ),

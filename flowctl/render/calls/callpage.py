@@ -76,10 +76,11 @@ def failure_section(reason: str, failure: Failure | None) -> Iterator[Line]:
 
 
 def value_lines(value: Value) -> Iterator[Line]:
-    """Yield an input or a result; short JSON is in one line, so that it is visible below a traceback."""
+    """Yield an input or a result; short JSON is in one line, to be visible below a traceback."""
     rows = pretty(value).splitlines() or ["(empty)"]
     if "json" in value.content_type and len(value.body) <= _ONE_LINE:
-        rows = ["".join(row.strip() + " " * row.endswith(",") for row in rows)]
+        parts = (row.strip() + (" " if row.endswith(",") else "") for row in rows)
+        rows = ["".join(parts)]
     yield from (line("  ", row) for row in rows)
 
 
@@ -99,12 +100,20 @@ def _head(call: Call) -> Line:
 
 
 def _details(call: Call, tags: str) -> Iterator[Line]:
-    return detail_lines((
-        ("id", call.id), ("run", call.run_id), ("network", call.network), ("worker", call.worker),
-        ("plug", call.plug), ("parent", call.parent), ("argument", call.argument),
-        ("replays", call.replays), ("version", f"@{call.version}" if call.version else ""),
-        ("tags", tags),
-    ))  # fmt: skip
+    return detail_lines(
+        (
+            ("id", call.id),
+            ("run", call.run_id),
+            ("network", call.network),
+            ("worker", call.worker),
+            ("plug", call.plug),
+            ("parent", call.parent),
+            ("argument", call.argument),
+            ("replays", call.replays),
+            ("version", f"@{call.version}" if call.version else ""),
+            ("tags", tags),
+        )
+    )
 
 
 def _times(call: Call) -> Iterator[Line]:
@@ -119,8 +128,12 @@ def _times(call: Call) -> Iterator[Line]:
         if at is None:
             continue
         span = "" if before is None else f"  +{duration((at - before).total_seconds())}"
-        yield line((f"  {name:<9} ", Tone.DIM), clock_time(at), (span, Tone.NOTE),
-                   (f" {meaning}" if span else "", Tone.DIM))  # fmt: skip
+        yield line(
+            (f"  {name:<9} ", Tone.DIM),
+            clock_time(at),
+            (span, Tone.NOTE),
+            (f" {meaning}" if span else "", Tone.DIM),
+        )
         before = at
 
 
@@ -149,5 +162,12 @@ def _others(title: str, calls: Sequence[Call]) -> Iterator[Line]:
     for call in calls:
         status = (f"{call.status.value:<9}", tone_of("status", call.status.value))
         took = duration(call.duration) if call.duration is not None else ""
-        yield line("  ", (call.socket, Tone.NAME), "  ", status, f"  {took:>7}  ",
-                   (call.id[:12], Tone.DIM), ("  " + printable(failure_text(call)), Tone.BAD))  # fmt: skip
+        yield line(
+            "  ",
+            (call.socket, Tone.NAME),
+            "  ",
+            status,
+            f"  {took:>7}  ",
+            (call.id[:12], Tone.DIM),
+            ("  " + printable(failure_text(call)), Tone.BAD),
+        )

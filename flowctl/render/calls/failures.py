@@ -38,39 +38,53 @@ def failures(
     """Return the table of failures, with the first cause of those that are explained."""
 
     def cause(group: FailureGroup) -> str | None:
-        found = explained(group)
-        return conditions_text(found.causes[0].conditions) if found and found.causes else None
+        explanation = explained(group)
+        if explanation and explanation.causes:
+            return conditions_text(explanation.causes[0].conditions)
+        return None
 
     fields = (*_FAILURES, Field("cause", cause, title="IN COMMON"), Field("network", wide=True))
     return build("failures", fields, groups, now)
 
 
-def explanations(found: Sequence[Explanation], now: datetime) -> Table:
+def explanations(explained: Sequence[Explanation], now: datetime) -> Table:
     """Return explanations as a listing for programs."""
     fields = attributes(" ".join(Explanation.__struct_fields__))
     return build(
-        "explanations", fields, found, now, name=lambda one: address_of(one.network, one.socket)
+        "explanations",
+        fields,
+        explained,
+        now,
+        name=lambda explanation: address_of(explanation.network, explanation.socket),
     )
 
 
-def explanation_text(found: Explanation) -> str:
+def explanation_text(explanation: Explanation) -> str:
     """Return an error with its numbers of calls, its causes and the notes."""
-    counts = f"{count_text(found.failed, 'failed')}, {count_text(found.successful, 'successful')}"
-    error = one_line(f"{found.type}: {found.error}".removesuffix(": "), 100)
-    rows = [counts, *(row.text for row in cause_lines(found))]
+    counts = (
+        f"{count_text(explanation.failed, 'failed')}, "
+        f"{count_text(explanation.successful, 'successful')}"
+    )
+    error = one_line(f"{explanation.type}: {explanation.error}".removesuffix(": "), 100)
+    rows = [counts, *(row.text for row in cause_lines(explanation))]
     return (
-        "\n  ".join([printable(f"{address_of(found.network, found.socket)}  {error}"), *rows])
+        "\n  ".join(
+            [printable(f"{address_of(explanation.network, explanation.socket)}  {error}"), *rows]
+        )
         + "\n"
     )
 
 
-def cause_lines(found: Explanation) -> list[Line]:
+def cause_lines(explanation: Explanation) -> list[Line]:
     """Return the causes of an error, or why it has none, and the notes."""
-    rows = [] if found.causes else [line(found.summary)]
-    for cause in found.causes:
+    rows = [] if explanation.causes else [line(explanation.summary)]
+    for cause in explanation.causes:
         rows.append(line((cause.sentence, Tone.STRONG)))
-        rows += [line(f"  nearly the same calls {conditions_text([one])}") for one in cause.alike]
-    return [*rows, *(line((f"note: {note}", Tone.DIM)) for note in found.notes)]
+        rows += [
+            line(f"  nearly the same calls {conditions_text([condition])}")
+            for condition in cause.alike
+        ]
+    return [*rows, *(line((f"note: {note}", Tone.DIM)) for note in explanation.notes)]
 
 
 def traceback_lines(failure: Failure) -> list[Line]:

@@ -21,9 +21,9 @@ def _where(places: Sequence[RunPlace], _now: datetime) -> str:
     for (status, socket), count in [*counts.items()][:_PLACES]:
         other = "" if status is places[0].status else f"{status} at "
         detail = one_line(details[status, socket], 100)
-        parts.append(
-            f"{other}{socket}" + f" ({count:,} calls)" * (count > 1) + f": {detail}" * bool(detail)
-        )
+        calls = f" ({count:,} calls)" if count > 1 else ""
+        suffix = f": {detail}" if detail else ""
+        parts.append(f"{other}{socket}{calls}{suffix}")
     if rest := [status for status, _ in counts][_PLACES:]:
         parts.append(f"{len(rest):,} more" + (", partial" if RunStatus.PARTIAL in rest else ""))
     return printable("; ".join(parts))
@@ -41,7 +41,7 @@ _FIELDS = (
 )
 
 
-def found_runs(found: Sequence[FoundRun], rows: int, now: datetime) -> Table:
+def found_runs(runs: Sequence[FoundRun], rows: int, now: datetime) -> Table:
     """Return the table of the first `rows` runs; its footer reports that there are more."""
-    footer = f"the newest {rows:,}; more runs match" if len(found) > rows else ""
-    return build("runs", _FIELDS, found[:rows], now, name=lambda run: run.id, footer=footer)
+    footer = f"the newest {rows:,}; more runs match" if len(runs) > rows else ""
+    return build("runs", _FIELDS, runs[:rows], now, name=lambda run: run.id, footer=footer)

@@ -20,7 +20,8 @@ def message_lines(
     return [
         *(failure_section(reason, failure) if reason else ()),
         *section(
-            f"{'Input' if reason else 'Body'}, {size(full_size(message.body))} of {printable(message.content_type)}"
+            f"{'Input' if reason else 'Body'}, {size(full_size(message.body))} of "
+            f"{printable(message.content_type)}"
         ),
         *value_lines(message),
         *_details(message, queue, now, reason),

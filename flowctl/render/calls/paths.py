@@ -75,23 +75,25 @@ class Hop:
         took = duration(self.seconds) if self.seconds is not None else "an unknown time"
         failed = f", {self.failed:,} failed" if self.failed else ""
         if self.is_plug:
-            return f"{plural(self.calls, 'message')}, waited {took}{' at most' * (self.calls > 1)}"
-        return f"{plural(self.calls, 'call')}{failed}, ran {took}{' in total' * (self.calls > 1)}"
+            at_most = " at most" if self.calls > 1 else ""
+            return f"{plural(self.calls, 'message')}, waited {took}{at_most}"
+        in_total = " in total" if self.calls > 1 else ""
+        return f"{plural(self.calls, 'call')}{failed}, ran {took}{in_total}"
 
 
 def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
     """Return the hops of a run in the order of time: of processors, or of sockets."""
-    found: dict[tuple[str, bool], Hop] = {}
+    by_key: dict[tuple[str, bool], Hop] = {}
     sent = send_times(calls)
     for call in sorted(map(_by_its_function, calls), key=_moment):
         if call.plug:
             waited = wait(call, sent.get(call.id))
-            before = found.get((call.plug, True), Hop(call.plug, True))
-            found[call.plug, True] = _with(before, call, waited)
+            before = by_key.get((call.plug, True), Hop(call.plug, True))
+            by_key[call.plug, True] = _with(before, call, waited)
         name = call.socket if sockets else processor_of(call.socket)
-        before = found.get((name, False), Hop(name, False, status=call.status))
-        found[name, False] = _with(before, call, call.duration)
-    return list(found.values())
+        before = by_key.get((name, False), Hop(name, False, status=call.status))
+        by_key[name, False] = _with(before, call, call.duration)
+    return list(by_key.values())
 
 
 def _by_its_function(call: Call) -> Call:
@@ -107,28 +109,33 @@ def _moment(call: Call) -> float:
 
 
 def _with(hop: Hop, call: Call, seconds: float | None) -> Hop:
+    """Return a hop with one more call, which took or waited these seconds."""
     known = [value for value in (hop.seconds, seconds) if value is not None]
     slow = seconds is not None and seconds > hop.longest
     is_first_failure = call.status is CallStatus.FAILED and not hop.failed
+    failure = hop.failure
+    if is_first_failure and not hop.is_plug:
+        failure = printable(one_line(failure_text(call)))
+    total = None
+    if known:
+        total = max(known) if hop.is_plug else sum(known)
     return replace(
         hop,
         # A value that another call has used is not a call of the function.
         calls=hop.calls + (hop.is_plug or call.status is not CallStatus.JOINED),
-        failure=printable(one_line(failure_text(call)))
-        if is_first_failure and not hop.is_plug
-        else hop.failure,
+        failure=failure,
         status=min(hop.status, call.status, key=list(_OUTCOMES).index),
         is_partial=hop.is_partial or call.is_omitted,
         failed=hop.failed + (call.status is CallStatus.FAILED),
-        seconds=(max(known) if hop.is_plug else sum(known)) if known else None,
+        seconds=total,
         call=call.id if is_first_failure or (slow and not hop.failed) or not hop.call else hop.call,
         longest=max(hop.longest, seconds if seconds is not None else -1.0),
     )
 
 
-def whole(found: Iterable[Hop]) -> str:
+def whole(path: Iterable[Hop]) -> str:
     """Return the totals of the path."""
-    known = list(found)
+    known = list(path)
     worked = sum(hop.seconds or 0.0 for hop in known if not hop.is_plug)
     calls = sum(hop.calls for hop in known if not hop.is_plug)
     failed = sum(hop.failed for hop in known if not hop.is_plug)

@@ -11,11 +11,13 @@ from flowctl.text.formatting import first_of, plural
 
 _REASONS = {
     Skip.FOLLOWS: "followed from another selected call",
-    Skip.REPEATED: "repeated already, or followed from such a call; `flowctl replay ID` repeats one again",
+    Skip.REPEATED: "repeated already, or followed from such a call; "
+    "`flowctl replay ID` repeats one again",
     Skip.UNFINISHED: "not ended yet",
     Skip.CANCELLED: "cancelled, or failed in a cancelled run",
     Skip.CANVAS: "part of a canvas, whose later steps would not run; send the canvas again",
-    Skip.JOIN: "a join would pair the result with a value of another run; give the join `by: run`, or replay the first call of the run",
+    Skip.JOIN: "a join would pair the result with a value of another run; "
+    "give the join `by: run`, or replay the first call of the run",
     Skip.REMOVED: "the socket was removed",
     Skip.NO_INPUT: "the input is not recorded; `flowctl replay ID --input`",
 }
@@ -33,9 +35,12 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
     yield f"{selected}; {'these calls followed:' if plan.reached else 'no recorded call followed'}"
     reached = list(plan.reached.items())
     width = max((len(socket) for socket, _ in reached[:_SOCKETS]), default=0)
-    for socket, found in reached[:_SOCKETS]:
-        failed = f", {found.failed:,} failed" if found.failed else ""
-        yield f"  {socket:<{width}}  {plural(found.calls, 'call')} in {plural(found.runs, 'run')}{failed}"
+    for socket, counts in reached[:_SOCKETS]:
+        failed = f", {counts.failed:,} failed" if counts.failed else ""
+        yield (
+            f"  {socket:<{width}}  {plural(counts.calls, 'call')} in "
+            f"{plural(counts.runs, 'run')}{failed}"
+        )
     if len(reached) > _SOCKETS:
         yield f"  and {plural(len(reached) - _SOCKETS, 'more socket')}; -o json lists all"
     if plan.skipped:
@@ -46,7 +51,10 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
         yield f"  {plural(len(ids), 'call')}{named}: {_REASONS[skip]}"
     if plan.join_values:
         joins = {value.socket.name for values in plan.join_values.values() for value in values}
-        yield f"the other values of the joins at {first_of(sorted(joins))} are sent again, as recorded"
+        yield (
+            f"the other values of the joins at {first_of(sorted(joins))} are sent again, "
+            "as recorded"
+        )
     yield from (f"warning: {warning}" for warning in _warnings(plan))
     failures = sum(call.status is CallStatus.FAILED for call in plan.calls)
     ways = (
@@ -59,7 +67,8 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
 
 def _warnings(plan: ReplayPlan) -> list[str]:
     return plan.warnings + [
-        f"{socket} combined the results of {plural(calls, 'call')} with values that cannot be sent again: "
+        f"{socket} combined the results of {plural(calls, 'call')} "
+        "with values that cannot be sent again: "
         "a join waits for them (flowctl ls joins), and a gather omits the new results"
         for socket, calls in plan.joins.items()
     ]
@@ -71,7 +80,7 @@ def plan_document(plan: ReplayPlan) -> Document:
     return {
         "selected": plan.selected,
         "runs": plan.runs,
-        "reached": [{"socket": name, **builtin(found)} for name, found in plan.reached.items()],
+        "reached": [{"socket": name, **builtin(counts)} for name, counts in plan.reached.items()],
         "calls": [{name: str(getattr(call, name)) for name in fields} for call in plan.calls],
         "skipped": {str(skip): ids for skip, ids in plan.skipped.items()},
         "joins": dict(plan.joins),

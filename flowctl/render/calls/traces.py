@@ -34,10 +34,12 @@ def trace_text(
     waits: Mapping[str, str] = {},
     tags: Sequence[Tag] = (),
 ) -> str:
-    """Return the tree of a run as text; sockets have the name of their network if there are several.
+    """Return the tree of a run as text.
 
-    `again` are replays of these calls, in this run or others. `results` are those with references, and `waits`
-    is what calls wait for, both by call.
+    Sockets have the name of their network if there are several.
+
+    `again` are replays of these calls, in this run or others. `results` are those with references,
+    and `waits` is what calls wait for, both by call.
     """
     repeats: dict[str, list[Call]] = {}
     for call in again:
@@ -64,9 +66,9 @@ def trace_text(
 
 def _large(result: bytes) -> str:
     """Return type, shape and size of the first values that a result refers to."""
-    found = references_in(result)
-    more = f"  and {len(found) - 2:,} more" if len(found) > 2 else ""
-    return "".join(f"  {describe(reference)}" for reference in found[:2]) + more
+    references = references_in(result)
+    more = f"  and {len(references) - 2:,} more" if len(references) > 2 else ""
+    return "".join(f"  {describe(reference)}" for reference in references[:2]) + more
 
 
 def _trace_line(
@@ -113,7 +115,7 @@ def trace_document(
     waits: Mapping[str, str] = {},
     tags: Sequence[Tag] = (),
 ) -> Document:
-    """Return a run as one document: its totals, its calls in the order of the tree, their replays."""
+    """Return a run as one document: its totals, its calls in tree order, and their replays."""
     sent = send_times(values)
     return {
         "run": builtin(summarize_run(values)),

@@ -35,22 +35,22 @@ def count_calls(calls: Sequence[CallRecords]) -> int:
 
 
 def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
-    """Return the calls of a run, each below its sender, with their values; these are wrapped to a `width`."""
+    """Return the calls of a run, each below its sender, with their values wrapped to `width`."""
     known: dict[str, CallRecords] = {records.call.id: records for records in calls}
     senders = {records.call.parent for records in calls}
-    found = []
+    lines = []
     for branch in branches([records.call for records in calls]):
-        found.append(_head(branch.rails(), branch.item))
+        lines.append(_head(branch.rails(), branch.item))
         before = branch.rails_below(has_children=branch.item.id in senders)
         room = max(20, width - len(before) - _TITLE) if width else 0
         sender = known.get(branch.item.parent)
         for title, rows, tone in _values(known[branch.item.id], sender):
             pieces = [piece for row in rows for piece in _wrap(line((row, tone)), room)]
-            found += [
+            lines += [
                 line((before + ("" if number else title).ljust(_TITLE), Tone.DIM), *piece.spans)
                 for number, piece in enumerate(pieces)
             ]
-    return found
+    return lines
 
 
 def _head(before: str, call: Call) -> Line:
@@ -59,9 +59,14 @@ def _head(before: str, call: Call) -> Line:
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     plug = f"  via {call.plug}" if call.plug else ""
     return line(
-        (before, Tone.DIM), (call.socket, Tone.NAME), "  ", (status, tone_of("status", status)),
-        took, (attempt, Tone.WARN), (plug, Tone.DIM),
-    )  # fmt: skip
+        (before, Tone.DIM),
+        (call.socket, Tone.NAME),
+        "  ",
+        (status, tone_of("status", status)),
+        took,
+        (attempt, Tone.WARN),
+        (plug, Tone.DIM),
+    )
 
 
 def _wrap(row: Line, room: int) -> list[Line]:

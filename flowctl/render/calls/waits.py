@@ -21,14 +21,14 @@ _TOTALS = (
 _GROUP = Field("count", show=number, right=True, title="CALLS"), _TOTALS[4]
 
 
-def waits(found: Sequence[Wait], now: datetime) -> Table:
+def waits(rows: Sequence[Wait], now: datetime) -> Table:
     """Return the table of waits; its documents have the groups with their numbers."""
     fields = (
         *_TOTALS,
         Field("partitions", lambda wait: wait.groups_text(), title="PARTITIONS / FIELDS"),
     )
-    table = build("waits", fields, found, now)
-    for document, wait in zip(table.items, found, strict=True):
+    table = build("waits", fields, rows, now)
+    for document, wait in zip(table.items, rows, strict=True):
         document |= {"partitions": builtin(wait.groups), "is_estimate": wait.is_estimate}
     return table
 
@@ -36,7 +36,8 @@ def waits(found: Sequence[Wait], now: datetime) -> Table:
 def wait_sheet(wait: Wait, now: datetime) -> Sheet:
     """Return everything about one wait, with its partitions or its oldest joins."""
     column = "partition"
-    title = f"Partitions with most calls{', estimated' * wait.is_estimate}"
+    estimated = ", estimated" if wait.is_estimate else ""
+    title = f"Partitions with most calls{estimated}"
     if wait.reason == JOIN:
         column = "field"
         title = "Oldest joins"

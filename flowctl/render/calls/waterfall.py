@@ -1,7 +1,7 @@
 """A run as a timeline: the tree of its calls, each with a bar of its waiting and running time.
 
-Pure. A light bar is time in queues and joins, a solid one is running time; a cross marks a failure, an
-arrow a running call. All calls share one time axis, which is the title of their column.
+Pure. A light bar is time in queues and joins, a solid one is running time; a cross marks a failure,
+an arrow a running call. All calls share one time axis, which is the title of their column.
 """
 
 from __future__ import annotations
@@ -29,7 +29,11 @@ MOST = 2_000
 _FIXED = 9 + 7 + 6 + 4 * 2 + 1
 """Cells for status, waited and ran, and between the columns."""
 _ATTEMPT = 3 + 2
-WAITS, WORKS, FAILED, RUNS, _TICK = "░", "▇", "✗", "▶", "┊"
+WAITS = "░"
+WORKS = "▇"
+FAILED = "✗"
+RUNS = "▶"
+_TICK = "┊"
 _TONES = {
     WAITS: Tone.WAITING,
     WORKS: Tone.OUT,
@@ -137,7 +141,8 @@ def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     longest = max((len(label) for label in labels), default=0)
     room = min(longest, max(16, width * 2 // 5))
     has_retries = any(call.attempt > 1 for call in calls)
-    scale = _scale(calls, max(8, width - _FIXED - room - _ATTEMPT * has_retries), now)
+    attempt_cells = _ATTEMPT if has_retries else 0
+    scale = _scale(calls, max(8, width - _FIXED - room - attempt_cells), now)
     sent = send_times(calls)
     falls = [
         _fall(branch.item, elide(label, room), scale, sent.get(branch.item.id))

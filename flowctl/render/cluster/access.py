@@ -11,14 +11,14 @@ from flowctl.render.basics.table import Field, Sheet, Table, build, builtin
 from flowctl.text.formatting import age, duration
 
 
-def tokens(found: Sequence[Token], now: datetime) -> Table:
+def tokens(listed: Sequence[Token], now: datetime) -> Table:
     """Return the table of tokens."""
-    return build("tokens", _TOKENS, found, now)
+    return build("tokens", _TOKENS, listed, now)
 
 
-def accounts(found: Sequence[Account], now: datetime) -> Table:
+def accounts(listed: Sequence[Account], now: datetime) -> Table:
     """Return the table of accounts."""
-    return build("accounts", _ACCOUNTS, found, now)
+    return build("accounts", _ACCOUNTS, listed, now)
 
 
 def account_sheet(account: Account, now: datetime) -> Sheet:

@@ -75,21 +75,38 @@ def offer_fields(
 ) -> tuple[Field, ...]:
     """Return the columns for the memory and the GPUs that agents offer for reservations."""
     return (
-        Field("offered_memory", lambda row: agent_of(row).resources.offer.memory, _size,
-              right=True, wide=True, title="OFFERED MEM"),
-        Field("unreserved_memory", lambda row: unreserved(row).memory, _size,
-              right=True, wide=True, title="UNRESERVED"),
+        Field(
+            "offered_memory",
+            lambda row: agent_of(row).resources.offer.memory,
+            _size,
+            right=True,
+            wide=True,
+            title="OFFERED MEM",
+        ),
+        Field(
+            "unreserved_memory",
+            lambda row: unreserved(row).memory,
+            _size,
+            right=True,
+            wide=True,
+            title="UNRESERVED",
+        ),
         Field("gpus", lambda row: agent_of(row).resources.offer.gpus, right=True, wide=True),
-        Field("unreserved_gpus", lambda row: unreserved(row).gpus,
-              right=True, wide=True, title="FREE GPUS"),
-    )  # fmt: skip
+        Field(
+            "unreserved_gpus",
+            lambda row: unreserved(row).gpus,
+            right=True,
+            wide=True,
+            title="FREE GPUS",
+        ),
+    )
 
 
 def agents(
-    found: Iterable[Agent], now: datetime, unreserved: Mapping[str, Offer] | None = None
+    listed: Iterable[Agent], now: datetime, unreserved: Mapping[str, Offer] | None = None
 ) -> Table:
     """Return the table of agents, with `unreserved` also their memory and GPUs for reservations."""
-    return build("agents", _agent_fields(unreserved), found, now)
+    return build("agents", _agent_fields(unreserved), listed, now)
 
 
 def _agent_fields(unreserved: Mapping[str, Offer] | None) -> tuple[Field, ...]:
@@ -115,7 +132,7 @@ DEPLOYMENTS = (
     *attributes("name network processor agent"),
     Field("concurrency", lambda deployment: deployment.concurrency, right=True),
     Field("status"),
-    Field("desired", lambda item: item.requested_status),
+    Field("desired", lambda deployment: deployment.requested_status),
     Field("pinned", wide=True),
     Field("updated_at", show=age, title="UPDATED"),
     Field("reason", show=short(60)),
@@ -163,8 +180,8 @@ def agent_sheet(
 ) -> Sheet:
     """Return everything about one agent."""
     tables = [("Deployments", deployments(claims, now)), ("Workers", workers(own, now))]
-    if found := agent.resources.extensions:
-        tables.append(("Extensions", build("extensions", EXTENSIONS, found, now)))
+    if extensions := agent.resources.extensions:
+        tables.append(("Extensions", build("extensions", EXTENSIONS, extensions, now)))
     return _sheet("agent", _agent_fields(unreserved), agent, now, *tables)
 
 
@@ -179,10 +196,10 @@ def worker_sheet(worker: Worker, now: datetime) -> Sheet:
 
 
 def _sheet(
-    kind: str, fields: Sequence[Field], found: Any, now: datetime, *tables: tuple[str, Table]
+    kind: str, fields: Sequence[Field], record: Any, now: datetime, *tables: tuple[str, Table]
 ) -> Sheet:
     """Return the details of an object; a reason of several lines is a separate text."""
-    reason = getattr(found, "reason", "")
+    reason = getattr(record, "reason", "")
     texts = (("Reason", reason),) if "\n" in reason else ()
-    shown = properties(fields, found, now)
-    return Sheet(kind, found.name, shown, to_document(found), tables, texts)
+    shown = properties(fields, record, now)
+    return Sheet(kind, record.name, shown, to_document(record), tables, texts)

@@ -25,9 +25,9 @@ findings = partial(build, "findings", FINDINGS, name=lambda finding: str(finding
 reasons = partial(build, "reasons", REASONS, name=lambda finding: str(finding.text))
 
 
-def with_findings(sheet: Sheet, found: Iterable[Finding]) -> Sheet:
+def with_findings(sheet: Sheet, object_findings: Iterable[Finding]) -> Sheet:
     """Return the details of an object, beginning with the findings about it."""
-    rows = tuple(("finding", finding.sentence) for finding in found)
+    rows = tuple(("finding", finding.sentence) for finding in object_findings)
     return replace(sheet, properties=(*rows, *sheet.properties))
 
 

@@ -1,7 +1,7 @@
 """Log lines in the cockpit: buffer, filter, format and rate.
 
-Pure. A `Book` buffers the newest lines in the order of time, a `LineFilter` selects the visible ones, with
-or without context, and a `Style` formats them.
+Pure. A `Book` buffers the newest lines in the order of time, a `LineFilter` selects the visible
+ones, with or without context, and a `Style` formats them.
 """
 
 from __future__ import annotations
@@ -94,16 +94,16 @@ class LineFilter:
         kept = [entry for entry in lines if self.keeps(entry)] if self.level else list(lines)
         if self.pattern is None or self.show is Show.ALL:
             return list(kept)
-        found = [self.finds(entry) or entry.level == _MARK for entry in kept]
+        matches = [self.finds(entry) or entry.level == _MARK for entry in kept]
         if self.show is Show.ONLY:
-            return [entry for entry, match in zip(kept, found, strict=True) if match]
-        return _with_context(kept, found)
+            return [entry for entry, match in zip(kept, matches, strict=True) if match]
+        return _with_context(kept, matches)
 
 
-def _with_context(lines: Sequence[LogLine], found: Sequence[bool]) -> list[LogLine | None]:
+def _with_context(lines: Sequence[LogLine], matches: Sequence[bool]) -> list[LogLine | None]:
     shown: list[LogLine | None] = []
     end = 0
-    for at, match in enumerate(found):
+    for at, match in enumerate(matches):
         if not match:
             continue
         begin = max(end, at - AROUND)
@@ -227,7 +227,7 @@ def split_json(text: str) -> tuple[str, Any]:
 
 
 def names_width(lines: Sequence[LogLine], width: int) -> int:
-    """Return the width of the source column: the longest recent name, at most a fifth of the line."""
+    """Return the width of the source column: the longest recent name, up to a fifth of a line."""
     longest = max((len(entry.source) for entry in lines[-500:]), default=0)
     return min(longest, max(8, width // 5))
 

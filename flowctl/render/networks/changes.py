@@ -41,7 +41,7 @@ def plan_text(
             lines += _change_lines(change)
     for queue, count in waiting.items():
         lines.append(f"  ! {queue} will have no consumer and contains {plural(count, 'message')}")
-    lines += [f"  ! {work_text(item)}" for item in affected]
+    lines += [f"  ! {work_text(work)}" for work in affected]
     return "\n".join([*lines, summary(changes)]) + "\n"
 
 
@@ -52,8 +52,8 @@ def work_text(work: AffectedWork) -> str:
     'price is restarted with 3 running calls and 1 waiting message'
     """
     counts = (work.calls, "running call"), (work.messages, "waiting message")
-    words = " and ".join(plural(count, what) for count, what in counts if count)
-    return f"{work.processor} is {_DONE[work.action]} with {words}"
+    counted = " and ".join(plural(count, what) for count, what in counts if count)
+    return f"{work.processor} is {_DONE[work.action]} with {counted}"
 
 
 def _change_lines(change: Change) -> Iterator[str]:
@@ -65,7 +65,7 @@ def _change_lines(change: Change) -> Iterator[str]:
         if field not in _DEEP:
             yield from _field_lines(
                 current_of(change.kind, field),
-                *(_plainly(it, field) for it in (change.before, change.after)),
+                *(_plainly(spec, field) for spec in (change.before, change.after)),
             )
 
 
@@ -89,7 +89,7 @@ def _field_lines(field: str, old: Any, new: Any) -> Iterator[str]:
 
 
 def changed_lines(old: str, new: str) -> list[str]:
-    r"""Return the lines that differ between two texts, with their numbers and the lines around them.
+    r"""Return the lines that differ between two texts, with their numbers and context lines.
 
     >>> changed_lines("def f(x):\n    return 1\n", "def f(x):\n    return 2\n")
     ['  1  def f(x):', '- 2      return 1', '+ 2      return 2']
@@ -101,22 +101,27 @@ def changed_lines(old: str, new: str) -> list[str]:
         for number in range(first, last):
             yield f"{sign} {number + 1:>{width}}  {printable(lines[number].rstrip())}".rstrip()
 
-    found: list[str] = []
+    shown: list[str] = []
     for group in difflib.SequenceMatcher(None, before, after).get_grouped_opcodes(_CONTEXT):
-        found += ["  ..."] if found else []
+        if shown:
+            shown.append("  ...")
         for tag, old_first, old_last, first, last in group:
             if tag != "equal":
-                found += rows("-", before, old_first, old_last)
-            found += rows(" " if tag == "equal" else "+", after, first, last)
-    return found or ["only the line break at the end differs"]
+                shown += rows("-", before, old_first, old_last)
+            shown += rows(" " if tag == "equal" else "+", after, first, last)
+    return shown or ["only the line break at the end differs"]
 
 
 def with_tone(row: str, sign: str = "") -> Line:
-    """Return a line of a plan or diff in the tone of its sign, by default its first visible character."""
+    """Return a line of a plan or diff in the tone of its sign.
+
+    By default, the sign is its first visible character.
+    """
     return line((printable(row), _TONES.get(sign or row.strip()[:1], Tone.PLAIN)))
 
 
 def _plainly(spec: object, name: str) -> Any:
+    """Return a field of a spec as a JSON value; a mapping loses its empty entries."""
     value = builtin(by_stored_name(spec)[name])
     if isinstance(value, dict):
         value = {key: item for key, item in value.items() if item not in ("", [], 0, None)}
@@ -150,10 +155,10 @@ def _recipe_lines(kind: str, spec: Any) -> list[str]:
         del values["version"]
         return text_of(values).splitlines()
     parts: dict[str, Any] = {f"{kind}s": (spec,)}
-    found = recipe_values(NetworkSpec(name="", **parts))[f"{kind}s"]
+    section = recipe_values(NetworkSpec(name="", **parts))[f"{kind}s"]
     if kind == "processor":  # a recipe omits the default, which depends on other objects
-        found = {"concurrency": spec.concurrency} | found[spec.name]
-    return text_of(found).splitlines()
+        section = {"concurrency": spec.concurrency} | section[spec.name]
+    return text_of(section).splitlines()
 
 
 def plan_document(

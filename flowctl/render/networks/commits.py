@@ -19,11 +19,11 @@ Running = Mapping[str, Sequence[str]]
 
 def running_commits(workers: Iterable[Worker]) -> dict[str, list[str]]:
     """Return the agents that run each commit."""
-    found: dict[str, set[str]] = {}
+    by_commit: dict[str, set[str]] = {}
     for worker in workers:
         if is_commit(commit := worker.commit.partition(" ")[0]):
-            found.setdefault(commit, set()).add(worker.agent)
-    return {commit: sorted(agents) for commit, agents in found.items()}
+            by_commit.setdefault(commit, set()).add(worker.agent)
+    return {commit: sorted(agents) for commit, agents in by_commit.items()}
 
 
 def commit_table(
@@ -32,7 +32,9 @@ def commit_table(
     """Return the table of commits; one that the source names but no worker runs is `desired`."""
 
     def status(commit: Commit) -> str:
-        return "running" if commit.id in running else "desired" * (commit.id == source.commit)
+        if commit.id in running:
+            return "running"
+        return "desired" if commit.id == source.commit else ""
 
     fields = (
         Field("name", lambda commit: commit.id[:8], title="COMMIT"),
@@ -52,21 +54,24 @@ def running_lines(source: Source, running: Running) -> list[Line]:
     follows = (
         printable(source.ref[:8] if is_commit(source.ref) else source.ref) or "the default branch"
     )
-    found = [
+    lines = [
         line(("desired  ", Tone.DIM), (source.commit[:8] or "latest", Tone.NAME), f" of {follows}")
     ]
     for commit, agents in running.items():
         tone = Tone.GOOD if source.commit in ("", commit) else Tone.WARN
-        found.append(line(("running  ", Tone.DIM), (commit[:8], tone), f" on {', '.join(agents)}"))
+        lines.append(line(("running  ", Tone.DIM), (commit[:8], tone), f" on {', '.join(agents)}"))
     if len(running) > 1:
-        found.append(line(("The hosts run different commits.", Tone.WARN)))
-    return found if running else [*found, line(("running  ", Tone.DIM), "on no host")]
+        lines.append(line(("The hosts run different commits.", Tone.WARN)))
+    return lines if running else [*lines, line(("running  ", Tone.DIM), "on no host")]
 
 
 def commit_lines(commit: Commit) -> list[Line]:
     """Return the message, the author and the names of a commit."""
     pairs = (
-        ("commit", commit.id[:8]), ("message", commit.subject), ("tags", ", ".join(commit.tags)),
-        ("branches", ", ".join(commit.branches)), ("author", f"{commit.author}, {commit.at:%Y-%m-%d}"),
-    )  # fmt: skip
+        ("commit", commit.id[:8]),
+        ("message", commit.subject),
+        ("tags", ", ".join(commit.tags)),
+        ("branches", ", ".join(commit.branches)),
+        ("author", f"{commit.author}, {commit.at:%Y-%m-%d}"),
+    )
     return [line((f"{name:<9}", Tone.DIM), printable(value)) for name, value in pairs if value]

@@ -17,23 +17,25 @@ from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.text.formatting import clock_time, duration, first_of, plural, printable
 
-_GROUPS, _EXAMPLES, _LINES = 10, 2, 20
+_GROUPS = 10
+_EXAMPLES = 2
+_LINES = 20
 _ID = 12
 
 
-def comparison_lines(found: Comparison) -> list[Line]:
-    """Return the report for a network: the sockets with a sample, those without, and the conclusion."""
-    since = clock_time(found.since, "seconds")
-    rows = [(f"network {found.network} against its calls since {since}", Tone.STRONG)]
+def comparison_lines(comparison: Comparison) -> list[Line]:
+    """Return the report for a network: sockets with a sample, those without, the conclusion."""
+    since = clock_time(comparison.since, "seconds")
+    rows = [(f"network {comparison.network} against its calls since {since}", Tone.STRONG)]
     skipped: dict[str, list[str]] = {}
-    for socket in found.sockets:
+    for socket in comparison.sockets:
         if socket.skipped:
             skipped.setdefault(socket.skipped, []).append(socket.socket)
         else:
             rows += _socket_rows(socket)
     for reason, names in skipped.items():
         rows.append((f"  not tried: {first_of(names, _LINES)}: {reason}", Tone.WARN))
-    return [line((printable(text), tone)) for text, tone in (*rows, _conclusion(found))]
+    return [line((printable(text), tone)) for text, tone in (*rows, _conclusion(comparison))]
 
 
 def _socket_rows(socket: SocketComparison) -> Iterator[tuple[str, Tone]]:
@@ -66,13 +68,13 @@ def _socket_rows(socket: SocketComparison) -> Iterator[tuple[str, Tone]]:
 
 
 def _counts(sockets: Sequence[SocketComparison]) -> str:
-    words = {"same": "the same", "different": "different", "failing": "fail now"}
+    labels = {"same": "the same", "different": "different", "failing": "fail now"}
     optional = {"fixed": "pass now", "still_failing": "still fail", "untried": "not tried"}
-    counts = {key: sum(getattr(socket, key) for socket in sockets) for key in words | optional}
+    counts = {key: sum(getattr(socket, key) for socket in sockets) for key in labels | optional}
     return ", ".join(
-        f"{counts[key]:,} {word}"
-        for key, word in (words | optional).items()
-        if counts[key] or key in words
+        f"{counts[key]:,} {label}"
+        for key, label in (labels | optional).items()
+        if counts[key] or key in labels
     )
 
 
@@ -93,25 +95,25 @@ def _example(example: Example, field: str) -> str:
     return example.detail or f"{place}{example.before} -> {example.after}"
 
 
-def _duration(found: DurationChange) -> str:
-    means = f"{duration(found.before)} -> {duration(found.now)}"
-    change = f"{abs(found.change):.0%} {'slower' if found.change > 0 else 'faster'}"
-    if found.change >= 1:
-        change = f"{found.change + 1:.1f} times as long"
-    if not found.side_by_side:
+def _duration(timing: DurationChange) -> str:
+    means = f"{duration(timing.before)} -> {duration(timing.now)}"
+    change = f"{abs(timing.change):.0%} {'slower' if timing.change > 0 else 'faster'}"
+    if timing.change >= 1:
+        change = f"{timing.change + 1:.1f} times as long"
+    if not timing.side_by_side:
         return f"{means}, {change}; only a hint, as the records are from other hosts and times"
-    if found.calls < FEWEST_TIMED:
-        return f"{means}; only a hint, from {plural(found.calls, 'call')}"
-    return f"{means}, {change if found.significant else 'no significant change'}"
+    if timing.calls < FEWEST_TIMED:
+        return f"{means}; only a hint, from {plural(timing.calls, 'call')}"
+    return f"{means}, {change if timing.significant else 'no significant change'}"
 
 
-def _conclusion(found: Comparison) -> tuple[str, Tone]:
-    if found.conclusion is Conclusion.UNCHANGED:
+def _conclusion(comparison: Comparison) -> tuple[str, Tone]:
+    if comparison.conclusion is Conclusion.UNCHANGED:
         return "no function changes, so nothing was run", Tone.STRONG
-    skipped = sum(not socket.compared for socket in found.sockets)
+    skipped = sum(not socket.compared for socket in comparison.sockets)
     rest = f"; nothing compared for {plural(skipped, 'socket')}" if skipped else ""
-    if found.conclusion is Conclusion.SAME:
-        return f"passed: {_counts(found.sockets)}{rest}", Tone.GOOD
-    if found.conclusion is Conclusion.DIFFERENT:
-        return f"failed: {_counts(found.sockets)}{rest}", Tone.BAD
-    return f"inconclusive: {_counts(found.sockets)}{rest}", Tone.WARN
+    if comparison.conclusion is Conclusion.SAME:
+        return f"passed: {_counts(comparison.sockets)}{rest}", Tone.GOOD
+    if comparison.conclusion is Conclusion.DIFFERENT:
+        return f"failed: {_counts(comparison.sockets)}{rest}", Tone.BAD
+    return f"inconclusive: {_counts(comparison.sockets)}{rest}", Tone.WARN

@@ -120,10 +120,16 @@ PROCESSORS = (
     Field("desired", lambda processor: processor.requested_status),
     Field("concurrency", lambda processor: processor.spec.concurrency, right=True),
     Field(
-        "deployed_concurrency", lambda item: item.deployed_concurrency, right=True, title="DEPLOYED"
+        "deployed_concurrency",
+        lambda processor: processor.deployed_concurrency,
+        right=True,
+        title="DEPLOYED",
     ),
     Field(
-        "running_concurrency", lambda item: item.running_concurrency, right=True, title="RUNNING"
+        "running_concurrency",
+        lambda processor: processor.running_concurrency,
+        right=True,
+        title="RUNNING",
     ),
     Field("source", _source, _short),
     Field("type", lambda processor: processor.spec.type, wide=True),
@@ -157,7 +163,9 @@ SOCKETS = (
     ),
     Field(
         "arguments",
-        lambda socket: [item.name for item in socket.task.arguments] if socket.task else None,
+        lambda socket: (
+            [argument.name for argument in socket.task.arguments] if socket.task else None
+        ),
     ),
     Field("queue"),
 )
@@ -232,9 +240,9 @@ def network_sheet(topology: Topology, now: datetime) -> Sheet:
         properties=properties(NETWORKS, network, now),
         document={
             **builtin(network),
-            "processors": [item.name for item in topology.processors],
-            "sockets": [item.name for item in topology.sockets],
-            "plugs": [item.name for item in topology.plugs],
+            "processors": [processor.name for processor in topology.processors],
+            "sockets": [socket.name for socket in topology.sockets],
+            "plugs": [plug.name for plug in topology.plugs],
         },
         tables=(
             ("Processors", processors(topology.processors, now)),
@@ -291,12 +299,11 @@ def processor_sheet(
 
 
 def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
-    found = {
-        "timeout": ""
-        if spec.timeout is None
-        else duration(spec.timeout)
-        if spec.timeout
-        else "none",
+    timeout = ""
+    if spec.timeout is not None:
+        timeout = duration(spec.timeout) if spec.timeout else "none"
+    limits = {
+        "timeout": timeout,
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
         "priority": spec.priority,
@@ -306,28 +313,28 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "tags": ", ".join(f"{name} from {path}" for name, path in spec.tags.items()),
         "pure": "yes" if spec.pure else "",
     }
-    return tuple((key, text) for key, text in found.items() if text)
+    return tuple((key, text) for key, text in limits.items() if text)
 
 
 def _partitions(spec: SocketSpec) -> dict[str, str]:
-    found: dict[str, list[object]] = {}
+    rules: dict[str, list[object]] = {}
     if limit := spec.limit:
-        found["limit"] = [
+        rules["limit"] = [
             limit.concurrency and f"{limit.concurrency} at once",
             limit.rate and f"{limit.rate.calls:g} in {duration(limit.rate.per)}",
             limit.by and f"by {limit.by}",
             limit.name and f"shared as {limit.name}",
         ]
     if spec.fair:
-        found["fair"] = [f"by {spec.fair.by}"]
+        rules["fair"] = [f"by {spec.fair.by}"]
     if debounce := spec.debounce:
         waits = f"{duration(debounce.wait)}, at most {duration(debounce.longest)}"
-        found["debounce"] = [waits, debounce.by and f"by {debounce.by}"]
-    return {key: ", ".join(str(part) for part in parts if part) for key, parts in found.items()}
+        rules["debounce"] = [waits, debounce.by and f"by {debounce.by}"]
+    return {key: ", ".join(str(part) for part in parts if part) for key, parts in rules.items()}
 
 
 def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> Sheet:
-    """Return the sheet of a socket with its webhook; `path` is empty if the user may not read it."""
+    """Return the sheet of a socket with its webhook; `path` is empty if the user may not see it."""
     secrets = " or ".join(webhook.secrets())
     signature = f"{webhook.signature}, with secret {secrets}" if secrets else "none"
     address = f"POST {path}" if path else "the address needs the right send"
@@ -345,7 +352,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
 
 
 def _fields_of(socket: Socket, inbound: Sequence[Plug]) -> list[Field]:
-    """Return the fields for the sheet of a socket, without the join rule if it is known to have no join."""
+    """Return the fields for the sheet of a socket, without the join rule if it cannot join."""
     spec = socket.spec
     has_join = spec.join != Join() or spec.wait_all or any(plug.spec.argument for plug in inbound)
     may_join = has_join or socket.task is None
@@ -363,8 +370,10 @@ def socket_sheet(
     inbound = [plug for plug in own_plugs if plug.spec.target == socket.name]
     outbound = [plug for plug in own_plugs if plug.spec.source == socket.name]
     tables = [("Plugs in", plugs(inbound, now)), ("Plugs out", plugs(outbound, now))]
-    tables += [("Joins", joins)] if joins else []
-    tables += [("Queues", queues)] if queues else []
+    if joins:
+        tables.append(("Joins", joins))
+    if queues:
+        tables.append(("Queues", queues))
     texts = []
     if task := socket.task:
         tables.insert(0, ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)))
@@ -376,8 +385,8 @@ def socket_sheet(
         document=builtin(socket)
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
-        tables=tuple(item for item in tables if item[1].rows),
-        texts=tuple(item for item in texts if item[1]),
+        tables=tuple((title, table) for title, table in tables if table.rows),
+        texts=tuple((title, text) for title, text in texts if text),
     )
 
 
@@ -493,7 +502,7 @@ def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> li
     for plug in topology.plugs:
         if plug.spec.source == socket.name:
             lines += _plug_tree(plug)
-    arguments = [item.name for item in socket.task.arguments] if socket.task else []
+    arguments = [parameter.name for parameter in socket.task.arguments] if socket.task else []
     fed = [plug.spec.argument for plug in topology.plugs if plug.spec.target == socket.name]
     for argument in dict.fromkeys([*arguments, *(name for name in fed if name)]):
         lines.append(_tree_label(20, "argument", argument))

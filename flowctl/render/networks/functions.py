@@ -13,17 +13,17 @@ _STARS = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}
 
 def signature(function: Function) -> str:
     """Return the parameters as in a signature, the optional ones in brackets."""
-    words = []
+    parameters = []
     for argument in function.arguments:
-        word = _STARS.get(argument.kind, "") + argument.name
-        words.append(f"[{word}]" if argument.has_default else word)
-    return ", ".join(words)
+        name = _STARS.get(argument.kind, "") + argument.name
+        parameters.append(f"[{name}]" if argument.has_default else name)
+    return ", ".join(parameters)
 
 
 def kind(function: Function) -> str:
     """Return `async`, `generator`, both, or `plain`."""
-    words = [("async", function.is_async), ("generator", function.is_generator)]
-    return " ".join(word for word, holds in words if holds) or "plain"
+    kinds = [("async", function.is_async), ("generator", function.is_generator)]
+    return " ".join(name for name, holds in kinds if holds) or "plain"
 
 
 FUNCTIONS = (
@@ -36,6 +36,6 @@ FUNCTIONS = (
 )
 
 
-def functions(found: Iterable[Function], now: datetime) -> Table:
+def functions(listed: Iterable[Function], now: datetime) -> Table:
     """Return a table of functions."""
-    return build("functions", FUNCTIONS, list(found), now)
+    return build("functions", FUNCTIONS, list(listed), now)

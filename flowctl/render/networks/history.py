@@ -28,7 +28,7 @@ def undo_status(entry: Entry) -> str:
 
 
 def _is_cut_off(entry: Entry) -> bool:
-    """Return whether a move of messages was interrupted; all other changes are single transactions."""
+    """Return whether a move of messages was interrupted; other changes are single transactions."""
     return entry.shift is not None and not entry.result
 
 
@@ -77,8 +77,9 @@ def entry_sheet(entry: Entry, now: datetime) -> Sheet:
     )
     parts = [text for difference in entry.differences if (text := difference_text(difference))]
     document = table.items[0] | {
-        "differences": builtin(entry.differences), "shift": builtin(entry.shift),
-    }  # fmt: skip
+        "differences": builtin(entry.differences),
+        "shift": builtin(entry.shift),
+    }
     texts = (("Changes", "\n".join(parts) + "\n"),) if parts else ()
     return Sheet(
         kind="change", name=str(entry.id), properties=pairs, document=document, texts=texts

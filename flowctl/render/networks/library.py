@@ -20,14 +20,14 @@ from flowctl.render.networks.functions import signature
 from flowctl.text.formatting import clock_time, one_line, printable
 
 
-def entries(found: Sequence[LibraryEntry], outdated: Sequence[Outdated], now: datetime) -> Table:
+def entries(listed: Sequence[LibraryEntry], outdated: Sequence[Outdated], now: datetime) -> Table:
     """Return the table of entries; `outdated` are the processors with an older version of them."""
 
     def older(entry: LibraryEntry) -> list[str]:
-        return [item.address for item in outdated if item.origin.entry == entry.name]
+        return [processor.address for processor in outdated if processor.origin.entry == entry.name]
 
     users = Field("outdated", older, _format_list, wide=not outdated)
-    return build("library entries", (*_FIELDS, users), found, now)
+    return build("library entries", (*_FIELDS, users), listed, now)
 
 
 def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
@@ -39,7 +39,7 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
         ("created", f"{created}{entry.created_by}"),
         ("description", entry.description or "-"),
     )
-    sockets = [row for item in entry.recipe.processors for row in _sockets(item)]
+    sockets = [row for spec in entry.recipe.processors for row in _sockets(spec)]
     tables = [values_table("sockets", "socket parameters description", sockets)] if sockets else []
     document = builtin(entry)
     document["number"] = document.pop("version")
@@ -54,8 +54,8 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
 
 
 def _sockets(spec: ProcessorSpec) -> Iterator[tuple[str, str, str]]:
-    for name, found in _functions(spec):
-        yield (name, signature(found), found.doc) if found else (name, "-", "-")
+    for name, function in _functions(spec):
+        yield (name, signature(function), function.doc) if function else (name, "-", "-")
 
 
 def _functions(spec: ProcessorSpec) -> Iterator[tuple[str, Function | None]]:
@@ -66,9 +66,9 @@ def _functions(spec: ProcessorSpec) -> Iterator[tuple[str, Function | None]]:
         yield socket_name(spec.name, socket.name), module.find(socket.task) if module else None
 
 
-def short_entries(found: Sequence[LibraryEntry], now: datetime) -> Table:
+def short_entries(listed: Sequence[LibraryEntry], now: datetime) -> Table:
     """Return the table of entries for a narrow panel."""
-    return build("library entries", (Field("name"), Field("description")), found, now)
+    return build("library entries", (Field("name"), Field("description")), listed, now)
 
 
 def about_lines(entry: LibraryEntry) -> list[Line]:
@@ -77,27 +77,28 @@ def about_lines(entry: LibraryEntry) -> list[Line]:
         (entry.name, Tone.STRONG),
         (printable(f"  version {entry.version} by {entry.created_by}"), Tone.DIM),
     )
-    found = [title, line(printable(entry.description) or "no description")]
+    lines = [title, line(printable(entry.description) or "no description")]
     for spec in entry.recipe.processors:
         for name, function in _functions(spec):
             parameters = f"({signature(function)})" if function else ""
-            found += [EMPTY, line((name, Tone.NAME), parameters)]
+            lines += [EMPTY, line((name, Tone.NAME), parameters)]
             if function and function.doc not in ("", entry.description):
-                found.append(line(printable(function.doc)))
+                lines.append(line(printable(function.doc)))
         needs = ("variables", ", ".join(spec.env)), ("packages", ", ".join(spec.requirements))
-        found += [line((f"{what}: ", Tone.DIM), printable(text)) for what, text in needs if text]
-    return found
+        lines += [line((f"{what}: ", Tone.DIM), printable(text)) for what, text in needs if text]
+    return lines
 
 
 def code_lines(entry: LibraryEntry) -> list[Line]:
     """Return the code of the processors of an entry, under their names if there are several."""
-    found: list[Line] = []
+    lines: list[Line] = []
     for spec in entry.recipe.processors:
-        found += [line((spec.name, Tone.HEAD))] if entry.recipe.processors[1:] else []
+        if len(entry.recipe.processors) > 1:
+            lines.append(line((spec.name, Tone.HEAD)))
         code = spec.source.code
-        found += numbered(code) if code.strip() else [line(("no code: see its recipe", Tone.DIM))]
-        found.append(EMPTY)
-    return found[:-1]
+        lines += numbered(code) if code.strip() else [line(("no code: see its recipe", Tone.DIM))]
+        lines.append(EMPTY)
+    return lines[:-1]
 
 
 def recipe_lines(entry: LibraryEntry) -> list[Line]:

@@ -39,9 +39,9 @@ _FIELDS = (
 )
 
 
-def rollouts(found: Sequence[Rollout], now: datetime) -> Table:
+def rollouts(listed: Sequence[Rollout], now: datetime) -> Table:
     """Return the table of rollouts."""
-    return build("rollouts", _FIELDS, found, now)
+    return build("rollouts", _FIELDS, listed, now)
 
 
 class _Row(NamedTuple):
@@ -65,10 +65,10 @@ _SIDES = (
 )
 
 
-def _sides(network: str, found: Sequence[Sides], now: datetime) -> Table:
+def _sides(network: str, pairs: Sequence[Sides], now: datetime) -> Table:
     rows = [
         _Row(f"{address_of(network, both.processor)}@{side.version}", role, side)
-        for both in found
+        for both in pairs
         for role, side in (("old", both.old), ("new", both.new))
     ]
     return build("sides", _SIDES, rows, now)
@@ -89,7 +89,10 @@ def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
         pairs["next"] = remedy
     document = rollouts([rollout], now).items[0] | {"sides": builtin(sides)}
     return Sheet(
-        "rollout", rollout.name, tuple(pairs.items()), document,
+        "rollout",
+        rollout.name,
+        tuple(pairs.items()),
+        document,
         tables=(("First attempts", _sides(rollout.network, sides, now)),),
         texts=(("Error", reason),) if "\n" in reason else (),
-    )  # fmt: skip
+    )

@@ -12,10 +12,14 @@ from flowctl.render.basics.table import Field, Table, build
 from flowctl.text.formatting import age
 
 
-def secrets(found: Sequence[ListedSecret], now: datetime) -> Table:
+def secrets(listed: Sequence[ListedSecret], now: datetime) -> Table:
     """Return the table of secrets; their names can be used with `flowctl secret`."""
     return build(
-        "secrets", _SECRETS, found, now, name=lambda item: address_of(item.network, item.name)
+        "secrets",
+        _SECRETS,
+        listed,
+        now,
+        name=lambda secret: address_of(secret.network, secret.name),
     )
 
 

@@ -12,13 +12,13 @@ from flowctl.render.networks.changes import diff_text, plan_document
 from flowctl.text.formatting import age, clock_time, one_line
 
 
-def versions(found: Sequence[Entry], now: datetime, processor: str = "") -> Table:
+def versions(entries: Sequence[Entry], now: datetime, processor: str = "") -> Table:
     """Return the table of versions of networks, or of a processor."""
 
     def name(entry: Entry) -> str:
         return f"{entry.network}{processor and f'/{processor}'}@{entry.version}"
 
-    return build("versions", (Field("name", name), *_FIELDS), found, now, name=name)
+    return build("versions", (Field("name", name), *_FIELDS), entries, now, name=name)
 
 
 def version_sheet(
