@@ -1,1 +1,4 @@
-"""The cockpit, `flowctl ui`. Only this package and `cli/commands/ui.py` use Textual; see README.md."""
+"""The cockpit, `flowctl ui`; see README.md.
+
+Only this package and `cli/commands/ui.py` use Textual.
+"""

@@ -63,13 +63,13 @@ class CockpitOptions:
     is_remote: bool = False
     """Whether another person uses it in a browser, who must not use files and programs here."""
     token: Token | None = None
-    """The token of this person, whose rights the cockpit has; None: the servers limit the account."""
+    """The token of this person, whose rights the cockpit has; None if an account limits them."""
     report: str = ""
     """What is shown instead of a cluster: an incident report."""
     tour: bool = False
     """Whether the tour of `flowctl demo` is offered."""
     statuses: SimpleQueue[tuple[str, bool]] | None = None
-    """The messages of `flowctl dev`, and whether each is an error, which stays until the next one."""
+    """The messages of `flowctl dev`, and whether each is an error, which stays until the next."""
     hint: str = ""
     """Follows each of these messages that is no error."""
 
@@ -136,8 +136,8 @@ class Cockpit(App[None], inherit_bindings=False):
         with open_control(
             settings, name="flowctl ui", clock=self.clock, connect_timeout=CONNECT_TIMEOUT
         ) as control:
-            own = replace(control, is_remote=self.is_remote)
-            yield own.limit_to(self.options.token) if self.options.token else own
+            unlimited = replace(control, is_remote=self.is_remote)
+            yield unlimited.limit_to(self.options.token) if self.options.token else unlimited
 
     @property
     def readonly(self) -> bool:
@@ -189,10 +189,10 @@ class Cockpit(App[None], inherit_bindings=False):
         self.refuse_remote("another cluster")
         settings = self._settings_of(name)
         theme = choose(self.options.theme or settings.theme, self.environ)
-        left = self.threads
+        former_threads = self.threads
         self.threads = ThreadPool(self._opener(settings))
         self.settings = settings
-        left.shutdown()
+        former_threads.shutdown()
         if theme != self.color_theme.name:
             self.set_theme(theme)
 

@@ -1,7 +1,7 @@
 """The main screen: bars, a view, the prompt and a panel.
 
-It knows neither kinds of objects nor keys: it looks up a key in the registry of actions and calls the
-action's handler with the view or with one of its own parts.
+It knows neither kinds of objects nor keys: it looks up a key in the registry of actions and calls
+the action's handler with the view or with one of its own parts.
 """
 
 from __future__ import annotations
@@ -64,9 +64,9 @@ class MainScreen(Screen[None], inherit_bindings=False):
     """
 
     _before_panel: Notice | None = None
+    """The message that was shown when the panel opened; only newer ones may cover the panel."""
     lasting: Notice | None = None
     """Shown whenever there is no recent message."""
-    """The message that was shown when the panel opened; only newer ones may cover the panel."""
 
     def __init__(self, cockpit: Application, first: ViewPlace, *, tour: bool = False) -> None:
         super().__init__()
@@ -86,13 +86,21 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.trial_runner = TrialRunner(self, self.network_editor)
         self.message_sender = MessageSender(self, self.network_editor, self.action_runner)
         self.parts = (
-            self.navigation, self.action_runner, self.command_line, self.split_view,
-            self.settings_editor, self.add_menu, self.network_editor,
-            self.plugin_runner, self.trial_runner, self.message_sender,
-            DraftCopies(self, self.network_editor), PlugMenu(self, self.network_editor),
+            self.navigation,
+            self.action_runner,
+            self.command_line,
+            self.split_view,
+            self.settings_editor,
+            self.add_menu,
+            self.network_editor,
+            self.plugin_runner,
+            self.trial_runner,
+            self.message_sender,
+            DraftCopies(self, self.network_editor),
+            PlugMenu(self, self.network_editor),
             CodeEditor(self, self.network_editor, self.processor_editor, self.action_runner),
             LibrarySaving(self, self.network_editor, self.action_runner),
-        )  # fmt: skip
+        )
         """The receivers of handlers, beside the view and the screen."""
         self.alert_notifier, self.typeahead = AlertNotifier(self), TypeAhead(self)
         self.stage, self.drafts = ScaleStaging(), self._drafts()
@@ -338,14 +346,16 @@ class MainScreen(Screen[None], inherit_bindings=False):
             self.action_runner.start(action)
             return
         receivers = (self.view, *self.parts, self)
-        handler.call(next(found for found in receivers if isinstance(found, handler.receiver)))
+        handler.call(
+            next(receiver for receiver in receivers if isinstance(receiver, handler.receiver))
+        )
 
     def run_command(self, text: str) -> None:
         """Run a command line of the cockpit."""
         self.command_line.run(text)
 
     def on_bar_clicked(self, event: Bar.Clicked) -> None:
-        """Run the action of the clicked text, except while the prompt is open: its text would be lost."""
+        """Run the action of the clicked text, unless that would lose the open prompt's text."""
         if self.prompt.question is not None:
             return
         self.typeahead.clear()
@@ -374,7 +384,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
             history.add(question.sign, text)
             answered(text)
 
-        question.done, question.past = on_answer, history.of(question.sign)
+        question.done = on_answer
+        question.past = history.of(question.sign)
         self.prompt.open(question)
         self.bottom.styles.display = "none"
         self._show_offers()
@@ -396,16 +407,24 @@ class MainScreen(Screen[None], inherit_bindings=False):
         """Open a panel; an open one is closed first."""
         if self.panel is not None:
             self.panel.close()
-        self._box, self._before_panel = panel, bars.recent(self.notices, self.now())
+        self._box = panel
+        self._before_panel = bars.recent(self.notices, self.now())
         self._paint_message()
         self.mount(panel)
         panel.place(self.size)
 
     def confirm(
-        self, lines: Sequence[Line], yes: Callable[[], None], name: str = "", title: str = "",
+        self,
+        lines: Sequence[Line],
+        yes: Callable[[], None],
+        name: str = "",
+        title: str = "",
         commands: Sequence[str] = (),
-    ) -> None:  # fmt: skip
-        """Ask for confirmation with `y`, or by typing `name`; the equivalent `commands` can be copied."""
+    ) -> None:
+        """Ask for confirmation with `y`, or by typing `name`.
+
+        The equivalent `commands` can be copied.
+        """
         self.open_panel(Dialog(lines, yes, name, title, commands, self.navigation.copy))
 
     def in_shell(self, command: str) -> str:

@@ -1,4 +1,7 @@
-"""Run actions that change something: confirm, execute in a thread, report with the equivalent command."""
+"""Run actions that change something: confirm, execute in a thread, and report.
+
+The report includes the equivalent command.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +68,10 @@ class ActionRunner:
             self._decide(action, chosen, hidden, argument)
 
     def command(self, action: Action, targets: Sequence[Target], argument: str) -> None:
-        """Run an action that was typed as a command; its targets may be out of sight, so their age does not matter."""
+        """Run an action that was typed as a command.
+
+        Its targets may be out of sight, so the age of the shown data does not matter.
+        """
         if self._screen.cockpit.readonly:
             self._screen.show_message("read-only mode: changes are disabled", Tone.WARN)
         else:
@@ -117,9 +123,8 @@ class ActionRunner:
     def do_stage(self, step: int) -> None:
         """Stage a higher or lower concurrency for the selection."""
         screen = self._screen
-        targets = [
-            *{found.address: found for found in map(scaled_by, screen.view.targets())}.values()
-        ]
+        by_address = {target.address: target for target in map(scaled_by, screen.view.targets())}
+        targets = list(by_address.values())
         action = screen.cockpit.registry["stage.more" if step > 0 else "stage.less"]
         if why := confirmation.refusal(
             action, screen.action_state(targets, screen.view.hidden_targets())
@@ -159,7 +164,10 @@ class ActionRunner:
     # Undo
 
     def undo_with(self, act: Callable[[], None]) -> None:
-        """Let the next undo run a function, unless a change comes first: the last thing done was no change."""
+        """Let the next undo run a function instead, unless a change comes first.
+
+        This is for a last action that was not a change.
+        """
         self._instead = act
 
     def do_undo(self) -> None:
@@ -186,21 +194,25 @@ class ActionRunner:
         command = f"flowctl {verb}"
 
         def job(control: Control) -> None:
-            found = find(control.for_user("ui", command))
+            due = find(control.for_user("ui", command))
 
             def go() -> None:
-                self.shift(command, lambda control: act(control, found.entries))
+                self.shift(command, lambda control: act(control, due.entries))
 
-            here = found.made.interface == "ui" and found.made.at >= screen.cockpit.begun
-            question = confirmation.reversal(verb, found, control.clock.now())
+            is_of_session = due.made.interface == "ui" and due.made.at >= screen.cockpit.begun
+            question = confirmation.reversal(verb, due, control.clock.now())
             guard = screen.cockpit.guard
-            then = go if here and not found.over else lambda: screen.confirm(question, go, guard)
+            then = (
+                go
+                if is_of_session and not due.over
+                else lambda: screen.confirm(question, go, guard)
+            )
             screen.call_later(then)
 
         if screen.cockpit.readonly:
             screen.show_message("read-only mode: changes are disabled", Tone.WARN)
         elif screen.view.link() is Link.LOST:
-            # It would wait for the answer, and happen when nobody thinks of it any more.
+            # Otherwise it would wait for the connection, and take effect unexpectedly later.
             screen.show_message(
                 f"disconnected: {verb} is disabled until the connection is back", Tone.WARN
             )

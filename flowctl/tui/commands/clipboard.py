@@ -1,4 +1,7 @@
-"""Copy text from a local or remote terminal: with OSC 52, tmux, a program of the desktop, and into a file."""
+"""Copy text from a local or remote terminal.
+
+It goes through OSC 52, tmux and a program of the desktop, and into a file.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +31,11 @@ _PROGRAMS = (
 
 
 _TMUX = ("TMUX", ("tmux", "load-buffer", "-w", "-"))
-"""By default, tmux ignores OSC 52 from programs, but this command passes the text to its terminal."""
+"""By default, tmux ignores OSC 52 from programs; this command passes the text to its terminal."""
 
 
 def native(environ: Mapping[str, str]) -> list[list[str]]:
-    """Return the command lines that copy: tmux if it is in use, and a desktop program unless over SSH."""
+    """Return the commands that copy: tmux if in use, and a desktop program unless over SSH."""
     tmux = [list(_TMUX[1])] if _is_there(_TMUX, environ) else []
     near = () if environ.get("SSH_CONNECTION") else _PROGRAMS
     desktop = [list(program[1]) for program in near if _is_there(program, environ)]
@@ -45,12 +48,16 @@ def _is_there(program: tuple[str, tuple[str, ...]], environ: Mapping[str, str]) 
 
 
 def hand_over(words: Sequence[str], text: str) -> None:
-    """Pass a text to a program; ignore failures, because the terminal and the file also get the text."""
+    """Pass a text to a program; ignore failures, as the terminal and the file also get the text."""
     with suppress(OSError, subprocess.TimeoutExpired):
         subprocess.run(
-            words, input=text.encode(), check=False, timeout=5.0,
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
+            words,
+            input=text.encode(),
+            check=False,
+            timeout=5.0,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
 
 
 def keep(folder: Path, text: str) -> Path:

@@ -1,4 +1,7 @@
-"""Run commands typed after `:`; other commands of flowctl run in a process, and a view shows their output."""
+"""Run commands typed after `:`.
+
+Other commands of flowctl run in a process, and a view shows their output.
+"""
 
 from __future__ import annotations
 
@@ -200,20 +203,25 @@ class CommandLine:
         cockpit = self._screen.cockpit
         cockpit.refuse_remote(f"flowctl {words[0]}")
         work = partial(
-            shell, cockpit.settings, words, readonly=cockpit.readonly,
-            width=self._screen.size.width, in_shell=self._screen.in_shell(line("flowctl", *words)),
-        )  # fmt: skip
+            shell,
+            cockpit.settings,
+            words,
+            readonly=cockpit.readonly,
+            width=self._screen.size.width,
+            in_shell=self._screen.in_shell(line("flowctl", *words)),
+        )
         place = ViewPlace(
-            "output", Target("command", shlex.join(words)),
+            "output",
+            Target("command", shlex.join(words)),
             execution=Execution(work, cockpit.clock.now),
-        )  # fmt: skip
+        )
         self._navigation.go(place, inside=True)
 
     def _target(self, kind: str, name: str) -> Target:
         if kind == commands.TAGS:
             return Target(kind, name)
-        network, slash, own = name.rpartition("/")
-        return Target(kind, own if slash else name, network or self._screen.network)
+        network, slash, short_name = name.rpartition("/")
+        return Target(kind, short_name if slash else name, network or self._screen.network)
 
     def _change(self, change: commands.ChangeCommand) -> None:
         screen = self._screen
@@ -240,9 +248,12 @@ class CommandLine:
         """Return the kind of an object given by its name only."""
         kinds = sorted(action.kinds)
         known = [kind for kind in kinds if name in self._names.get(kind, ())]
-        return known[0] if known else "socket" if "socket" in kinds else kinds[0]
+        if known:
+            return known[0]
+        return "socket" if "socket" in kinds else kinds[0]
 
     def _own(self, word: str, rest: str) -> None:
+        """Run a command of the cockpit itself."""
         navigation = self._navigation
         {
             "quit": self._screen.app.exit if rest == commands.NOW else navigation.do_end,

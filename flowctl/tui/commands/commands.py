@@ -1,7 +1,8 @@
 """Parse lines typed after `:`. Pure.
 
-A command line of `flowctl` has the same effect as in a shell. The name of a view opens the view; a network
-and a `/filter` may follow. If a view and a command have the same name, the arguments decide, see `_is_shell`.
+A command line of `flowctl` has the same effect as in a shell. The name of a view opens the view; a
+network and a `/filter` may follow. If a view and a command have the same name, the arguments
+decide, see `_is_shell`.
 """
 
 from __future__ import annotations
@@ -182,8 +183,8 @@ def _is_shell(head: str, rest: str) -> bool:
 
 def _split(text: str) -> tuple[str, ...]:
     """Split a line as a shell does, except that JSON after a socket needs no quotes."""
-    if found := _WITH_DATA.fullmatch(text):
-        before, data = found.groups()
+    if match := _WITH_DATA.fullmatch(text):
+        before, data = match.groups()
         if end := _end_of_json(data):
             return (*_split(before), data[:end], *_split(data[end:]))
     try:
@@ -214,7 +215,10 @@ def _open(view: str, rest: str) -> Open:
 
 
 def _parse_names(view: str, rest: str, names: Mapping[str, Iterable[str]]) -> Meaning:
-    """Parse the arguments of `logs` and `errors`: a network, as for any view, or names, as in `flowctl`."""
+    """Parse the arguments of `logs` and `errors`.
+
+    They are a network, as for any view, or names, as in `flowctl`.
+    """
     networks = names.get("network", ())
     if not (rest and networks) or "/" in rest or rest in ("all", *networks):
         return _open(view, rest)
@@ -291,8 +295,10 @@ def complete(
     known = [name for kind in kinds for name in names.get(kind, ())]
     prefix, _, part = last.rpartition("/") if "/" in last else ("", "", last)
     lead = f"{prefix}/" if prefix else ""
-    found = [f"{stem}{lead}{name}" for name in known if name.startswith(part) and name != part]
-    return sorted(set(found))[:limit]
+    completions = [
+        f"{stem}{lead}{name}" for name in known if name.startswith(part) and name != part
+    ]
+    return sorted(set(completions))[:limit]
 
 
 def _kinds(word: str, names: Mapping[str, Iterable[str]]) -> list[str]:

@@ -81,8 +81,8 @@ class ObjectEditor:
             text = last.text
             remark = Remark("This is your last edit, which was not applied.", tone=Tone.WARN)
             if last.problems:
-                words = "; ".join(str(replace(problem, line=0)) for problem in last.problems)
-                remark = Remark(words, last.problems[0].line)
+                problems = "; ".join(str(replace(problem, line=0)) for problem in last.problems)
+                remark = Remark(problems, last.problems[0].line)
         page = Page(
             f"Recipe of {live.name}", text, partial(self._plan, live), ".yaml", remark=remark
         )
@@ -98,28 +98,33 @@ class ObjectEditor:
 
         def plan(control: Control) -> None:
             try:
-                found = recipes.with_affected(control, editing.plan_edit(control, changed))
+                planned = recipes.with_affected(control, editing.plan_edit(control, changed))
             except RecipeError as error:
                 self._unapplied = replace(changed, problems=error.problems)
                 screen.call_later(self._edit, live)
             else:
-                screen.call_later(self._confirm, found)
+                screen.call_later(self._confirm, planned)
 
         self._in_thread(plan)
 
-    def _confirm(self, found: Plan) -> None:
+    def _confirm(self, planned: Plan) -> None:
         screen = self._screen
-        rows = plan_lines(found)
+        rows = plan_lines(planned)
         if self._warning:
             rows.append(line((self._warning, Tone.WARN)))
         screen.confirm(
-            rows, lambda: self._apply(found), screen.cockpit.guard, "Apply this plan?",
+            rows,
+            lambda: self._apply(planned),
+            screen.cockpit.guard,
+            "Apply this plan?",
             [self._command],
-        )  # fmt: skip
+        )
 
-    def _apply(self, found: Plan) -> None:
+    def _apply(self, planned: Plan) -> None:
         self._unapplied = None
-        self._action_runner.carry_out(lambda control: editing.apply(control, found), self._command)
+        self._action_runner.carry_out(
+            lambda control: editing.apply(control, planned), self._command
+        )
 
     def _in_thread(self, job: Callable[[Control], None]) -> None:
         """Run a function in a thread and report errors."""

@@ -69,9 +69,12 @@ def _text(screen: Screen[Any]) -> str:
 def _ansi(screen: Screen[Any]) -> str:
     out = io.StringIO()
     console = Console(
-        file=out, force_terminal=True, color_system="truecolor", width=screen.size.width + 1,
+        file=out,
+        force_terminal=True,
+        color_system="truecolor",
+        width=screen.size.width + 1,
         legacy_windows=False,
-    )  # fmt: skip
+    )
     for row in cells(screen):
         console.print(Segments([*row, Segment.line()]))
     return out.getvalue()

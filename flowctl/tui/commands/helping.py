@@ -1,4 +1,4 @@
-"""The help and the command palette, generated from the registry of actions with their current keys."""
+"""The help and the command palette, generated from the actions with their current keys."""
 
 from __future__ import annotations
 
@@ -47,28 +47,28 @@ def help_lines(
         return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, digit)
 
     keymap = keymap.among(actions)
-    found = []
+    lines = []
     for group, members in groupby(sorted(actions, key=rank), key=lambda a: a.group):
         refused = readonly and group is Group.CHANGE
         why = "  read-only mode: changes are disabled" if refused else ""
-        found.append(line((str(group), Tone.HEAD), (why, Tone.WARN)))
+        lines.append(line((str(group), Tone.HEAD), (why, Tone.WARN)))
         for action in members:
             if keys := keymap.of(action):
                 shown = "  ".join(format_key(key) for key in keys)
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
                 under = Tone.DIM if refused else Tone.KEY
                 description = (action.words, Tone.DIM if refused else tone)
-                found.append(line((f"  {shown:<16} ", under), description))
-        found.append(line(""))
+                lines.append(line((f"  {shown:<16} ", under), description))
+        lines.append(line(""))
         if group is Group.VIEWS and view.signs:
             signs = (line(f"  {sign:<16} ", meaning) for sign, meaning in view.signs)
-            found += [line(("Symbols", Tone.HEAD)), *signs, line("")]
-    found += [line(text) for text in _FOOT]
-    return found
+            lines += [line(("Symbols", Tone.HEAD)), *signs, line("")]
+    lines += [line(text) for text in _FOOT]
+    return lines
 
 
 def _view_order(key: str) -> str:
-    """Sort views by their digits; the monitor follows the graph, and the tasks and the menu are last."""
+    """Sort views by their digits; the monitor follows the graph; tasks and the menu are last."""
     return {"%": "3%", "#": "9#", "0": "a"}.get(key, key)
 
 
@@ -104,10 +104,15 @@ def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Lin
 
 
 _PLACES = {
-    "list": "lists", "text": "texts", "outline": "trees", "picture": "graphs",
-    "dashboard": "dashboards", "panel": "panels",
-    "object": "lists and graphs", "pick": "lists and graphs",
-}  # fmt: skip
+    "list": "lists",
+    "text": "texts",
+    "outline": "trees",
+    "picture": "graphs",
+    "dashboard": "dashboards",
+    "panel": "panels",
+    "object": "lists and graphs",
+    "pick": "lists and graphs",
+}
 """The names of scopes that are no views."""
 _MOVING = frozenset({"global", "picture"})
 """Scopes whose actions concern the view, not the selected object."""
@@ -130,12 +135,12 @@ def no_use(
 
 _FOOT = (
     "l shows logs; with `flowctl ui --keymap vim` it moves right, and L shows logs.",
-    "Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  \"two words\"",
+    'Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  "two words"',
     "Mouse: click titles to sort, double-click to open, right-click for all actions",
     "of an object, Shift+drag to select text.",
     "Configuration: keymap.toml (keys), views.toml (columns), plugins.toml (own",
     "actions). :keymap shows their folder, :reload reads them again.",
-)  # fmt: skip
+)
 
 Option = tuple[Line, Callable[[], None]]
 
@@ -150,12 +155,16 @@ def filter_options(options: list[Option], text: str) -> list[Option]:
     if not text:
         return options
     row_filter = parse(" ".join(f"~{word}" for word in text.split()))
-    found = [option for option in options if row_filter.matches(option[0].text, {})]
-    return sorted(found, key=lambda option: _rank(option[0].text.lower(), text.lower()))
+    matching = [option for option in options if row_filter.matches(option[0].text, {})]
+    return sorted(matching, key=lambda option: _rank(option[0].text.lower(), text.lower()))
 
 
 def _rank(shown: str, text: str) -> tuple[int, int]:
-    """Rank an option: first those with the text itself, by the words before it, then those with its words in order."""
+    """Rank an option by how well it matches.
+
+    First come those with the text itself, by the number of words before it; then those with its
+    words in order.
+    """
     if (at := shown.find(text)) >= 0:
         return 0, len(shown[:at].split())
     words = r"\b.*\b".join(map(re.escape, text.split()))
@@ -168,19 +177,19 @@ _ABOUT_OBJECTS = (Group.CHANGE, Group.MARK, Group.GRAPH, Group.LOOK, Group.PLUGI
 
 def object_options(screen: PartScreen, text: str) -> list[Option]:
     """Return the entries for the actions of the selected object that match a text."""
-    found = [
+    object_actions = [
         action
         for group in _ABOUT_OBJECTS
         for action in screen.active()
         if action.group is group and action.scope not in _MOVING
     ]
-    return filter_options(_actions(screen, found), text)
+    return filter_options(_actions(screen, object_actions), text)
 
 
 def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
     target = screen.view.target()
     keymap = screen.cockpit.keymap.among(screen.active())
-    found: list[Option] = []
+    options: list[Option] = []
     for action in actions:
         if action.group is Group.VIEWS and action.id != "menu":
             continue
@@ -194,16 +203,16 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
         shown = line(
             (f"{key:>6}  ", Tone.KEY), f"{action.words}  ", (command or action.id, Tone.DIM)
         )
-        found.append((shown, partial(screen.run, action)))
-    return found
+        options.append((shown, partial(screen.run, action)))
+    return options
 
 
 def view_options(screen: PartScreen) -> list[Option]:
     """Return the views that need no object."""
-    found: list[Option] = []
+    options: list[Option] = []
     for word, view in screen.cockpit.views.items():
         if view.needs:
             continue
         shown = line((f"{view.key:>6}  ", Tone.KEY), f"{word:<14}", (view.words, Tone.DIM))
-        found.append((shown, partial(screen.navigation.go, ViewPlace(word))))
-    return found
+        options.append((shown, partial(screen.navigation.go, ViewPlace(word))))
+    return options

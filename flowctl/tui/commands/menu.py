@@ -61,17 +61,41 @@ def _others(screen: CommandScreen) -> list[Option]:
     target = screen.view.target()
     selected = f"{target.kind} {target.name}" if target else "the selected object"
     return [
-        _option(key["actions"], "actions", f"all actions for {selected}; or right-click it", act["actions"]),
-        _option("", "dead letters", f"messages that could not be processed{remedy}", partial(navigation.go, dead)),
-        _option("", "plan", "show what a recipe would change", partial(_start_command, screen, "plan ")),
+        _option(
+            key["actions"],
+            "actions",
+            f"all actions for {selected}; or right-click it",
+            act["actions"],
+        ),
+        _option(
+            "",
+            "dead letters",
+            f"messages that could not be processed{remedy}",
+            partial(navigation.go, dead),
+        ),
+        _option(
+            "", "plan", "show what a recipe would change", partial(_start_command, screen, "plan ")
+        ),
         *([] if cockpit.readonly else [apply]),
-        _option(key["context"], "context", f"cluster and network: {screen.context}", act["context"]),
-        _option("", "theme", f"{cockpit.color_theme.name}: {cockpit.color_theme.words}", partial(themes, screen)),
+        _option(
+            key["context"], "context", f"cluster and network: {screen.context}", act["context"]
+        ),
+        _option(
+            "",
+            "theme",
+            f"{cockpit.color_theme.name}: {cockpit.color_theme.words}",
+            partial(themes, screen),
+        ),
         _option("", "read-only", readonly, partial(screen.run_command, "readonly")),
-        _option(key["messages"], "messages", "past messages with their times and commands", act["messages"]),
+        _option(
+            key["messages"],
+            "messages",
+            "past messages with their times and commands",
+            act["messages"],
+        ),
         _option(key["help"], "help", "keys of this view", act["help"]),
         _option("", "quit", f"quit; {cockpit.after_quitting}", navigation.do_leave),
-    ]  # fmt: skip
+    ]
 
 
 def _option(key: str, word: str, words: str, act: Callable[[], None]) -> Option:
@@ -116,5 +140,6 @@ class Themes(Chooser):
         super().key(key, character)
         if key == "escape":
             self._cockpit.set_theme(self._before)
-        elif key != "enter" and (found := self._theme_options(self.typed.text)):
-            found[min(self._chosen, len(found) - 1)][1]()
+        elif key != "enter" and (matching := self._theme_options(self.typed.text)):
+            _, preview = matching[min(self._chosen, len(matching) - 1)]
+            preview()

@@ -134,7 +134,7 @@ class Navigation:
             self.go(ViewPlace("logs", _bare(target), FORMER_LIFE), inside=True)
 
     def do_escape(self) -> None:
-        """Discard staged changes, the filter or the marks; else go to the parent or the previous view."""
+        """Discard staged changes, the filter or the marks; else go up or back one view."""
         if self.screen.stage:
             self.screen.stage.take()
             self.screen.view.staged_changed()
@@ -189,7 +189,8 @@ class Navigation:
     def set_network(self, name: str) -> None:
         """Show only this network; an empty name means all. A view of another network is left."""
         screen = self.screen
-        screen.network, about = name, screen.view.place.about
+        screen.network = name
+        about = screen.view.place.about
         shown = about and (about.name if about.kind == "network" else about.network)
         if not name or not shown or shown == name:
             self.show(screen.history.here)

@@ -1,7 +1,7 @@
-"""The actions that change something: keys, descriptions and reports of the operations in `services`.
+"""The actions that change something: keys, descriptions and reports of `services` operations.
 
-Only these keys change anything: A B C D K M P Q R S X + -. What is staged with + and - changes nothing
-before Enter.
+Only these keys change anything: A B C D K M P Q R S X + -. What is staged with + and - changes
+nothing before Enter.
 """
 
 from __future__ import annotations
@@ -63,30 +63,35 @@ def _change(
         return [*words, *(["-y"] if operation.prompts else [])]
 
     effect = Effect(
-        command(operation.command or verb, arguments), act, verb, argument,
-        whole=operation.atomic, warning=warning, preview=preview,
-    )  # fmt: skip
+        command(operation.command or verb, arguments),
+        act,
+        verb,
+        argument,
+        whole=operation.atomic,
+        warning=warning,
+        preview=preview,
+    )
     return change(name, key, words, operation.danger, effect, when, operation.kinds)
 
 
-def _progress_message(control: Control, _target: Target, found: Processor) -> str:
-    progress = health.check_progress(control, found.network, found.name)
-    return address_prefix(found.network) + progress.sentence
+def _progress_message(control: Control, _target: Target, processor: Processor) -> str:
+    progress = health.check_progress(control, processor.network, processor.name)
+    return address_prefix(processor.network) + progress.sentence
 
 
-def _pause_message(control: Control, _target: Target, found: Socket) -> str:
-    return address_prefix(found.network) + socket_pauses.describe(control, found)
+def _pause_message(control: Control, _target: Target, socket: Socket) -> str:
+    return address_prefix(socket.network) + socket_pauses.describe(control, socket)
 
 
 def _address_message(_control: Control, target: Target, path: str) -> str:
     return f"webhook {target.address}: POST {path}"
 
 
-def _scaled_message(_control: Control, target: Target, found: Processor) -> str:
-    return f"{target.address} scaled to concurrency {found.spec.concurrency:,}"
+def _scaled_message(_control: Control, target: Target, processor: Processor) -> str:
+    return f"{target.address} scaled to concurrency {processor.spec.concurrency:,}"
 
 
-def _restarted_message(_control: Control, target: Target, _found: Processor) -> str:
+def _restarted_message(_control: Control, target: Target, _processor: Processor) -> str:
     return f"{target.address}: restart requested"
 
 
@@ -94,8 +99,8 @@ def _renamed_message(_control: Control, target: Target, _network: str) -> str:
     return f"{target.kind} {target.address} renamed"
 
 
-def _copied_message(_control: Control, target: Target, made: Copied) -> str:
-    name = address_of(made.network, made.name) if made.name else made.network
+def _copied_message(_control: Control, target: Target, copied: Copied) -> str:
+    name = address_of(copied.network, copied.name) if copied.name else copied.network
     return f"{target.kind} {target.address} copied to {name}"
 
 
@@ -119,12 +124,12 @@ def _moved_message(control: Control, target: Target, sent: tuple[str, int]) -> s
     return "; ".join(filter(None, [message, describe_left_out(control, target.name, goal)]))
 
 
-def _agent_message(_control: Control, _target: Target, found: Agent) -> str:
-    return fleet.describe_effect(found)
+def _agent_message(_control: Control, _target: Target, agent: Agent) -> str:
+    return fleet.describe_effect(agent)
 
 
-def _evacuated_message(control: Control, _target: Target, found: Agent) -> str:
-    sentences = fleet.describe_effect(found), drains.describe_left_files(control, found)
+def _evacuated_message(control: Control, _target: Target, agent: Agent) -> str:
+    sentences = fleet.describe_effect(agent), drains.describe_left_files(control, agent)
     return "; ".join(filter(None, sentences))
 
 
@@ -141,8 +146,8 @@ def _deletion_warnings(control: Control, target: Target) -> list[Line]:
     return [line((warning, Tone.WARN)) for warning in deletion.warnings]
 
 
-def _killed_message(_control: Control, target: Target, found: Worker) -> str:
-    return f"worker {target.name}: agent {found.agent} was asked to kill process {found.pid}"
+def _killed_message(_control: Control, target: Target, worker: Worker) -> str:
+    return f"worker {target.name}: agent {worker.agent} was asked to kill process {worker.pid}"
 
 
 def _cancelled_message(_control: Control, _target: Target, gone: CancelledCall) -> str:
@@ -175,42 +180,179 @@ _SCALED = frozenset({"processor", "socket"})
 
 CHANGES = (
     Action(
-        "stage.more", ("+",), "raise the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _SCALED, handler=on(ActionRunner, lambda runner: runner.do_stage(1)), when=is_scalable,
+        "stage.more",
+        ("+",),
+        "raise the concurrency by 1; Enter applies",
+        Group.CHANGE,
+        "object",
+        _SCALED,
+        handler=on(ActionRunner, lambda runner: runner.do_stage(1)),
+        when=is_scalable,
     ),
     Action(
-        "stage.less", ("-",), "lower the concurrency by 1; Enter applies", Group.CHANGE, "object",
-        _SCALED, handler=on(ActionRunner, lambda runner: runner.do_stage(-1)), when=is_scalable,
+        "stage.less",
+        ("-",),
+        "lower the concurrency by 1; Enter applies",
+        Group.CHANGE,
+        "object",
+        _SCALED,
+        handler=on(ActionRunner, lambda runner: runner.do_stage(-1)),
+        when=is_scalable,
     ),
-    _change("processor.scale", "S", "scale: set the concurrency", _scaled_message, argument="concurrency (4, +2, -1)"),
-    _change("processor.pause", "P", "pause: keep the workers, start no new calls", _progress_message, when=_has_requested_status("running")),
-    _change("processor.resume", "P", "resume: start new calls again", _progress_message, when=_has_requested_status("paused", "stopped")),
-    _change("processor.restart", "R", "restart the workers after their running calls", _restarted_message),
-    _change("processor.stop", "K", "stop the workers; queues keep their messages", _progress_message),
-    _change("processor.delete", "D", "delete the processor, its sockets and plugs", _deleted_message),
-    _change("processor.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
-    _change("processor.copy", "B", "copy with its settings, sockets and inner plugs", _copied_message, argument="name of the copy"),
-    _change("socket.pause", "P", "pause this task; the others of its processor continue", _pause_message, when=lambda target: not _is_paused(target)),
+    _change(
+        "processor.scale",
+        "S",
+        "scale: set the concurrency",
+        _scaled_message,
+        argument="concurrency (4, +2, -1)",
+    ),
+    _change(
+        "processor.pause",
+        "P",
+        "pause: keep the workers, start no new calls",
+        _progress_message,
+        when=_has_requested_status("running"),
+    ),
+    _change(
+        "processor.resume",
+        "P",
+        "resume: start new calls again",
+        _progress_message,
+        when=_has_requested_status("paused", "stopped"),
+    ),
+    _change(
+        "processor.restart",
+        "R",
+        "restart the workers after their running calls",
+        _restarted_message,
+    ),
+    _change(
+        "processor.stop", "K", "stop the workers; queues keep their messages", _progress_message
+    ),
+    _change(
+        "processor.delete", "D", "delete the processor, its sockets and plugs", _deleted_message
+    ),
+    _change(
+        "processor.rename",
+        "M",
+        "rename; waiting messages move along",
+        _renamed_message,
+        argument="new name",
+    ),
+    _change(
+        "processor.copy",
+        "B",
+        "copy with its settings, sockets and inner plugs",
+        _copied_message,
+        argument="name of the copy",
+    ),
+    _change(
+        "socket.pause",
+        "P",
+        "pause this task; the others of its processor continue",
+        _pause_message,
+        when=lambda target: not _is_paused(target),
+    ),
     _change("socket.resume", "P", "resume: start its calls again", _pause_message, when=_is_paused),
-    _change("socket.readdress", "R", "replace the address of the webhook", _address_message, when=_may_be_webhook, warning=lambda _target: "its senders get 404 until they use the new address"),
+    _change(
+        "socket.readdress",
+        "R",
+        "replace the address of the webhook",
+        _address_message,
+        when=_may_be_webhook,
+        warning=lambda _target: "its senders get 404 until they use the new address",
+    ),
     _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
     _change("plug.delete", "D", "delete the plug", _deleted_message),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),
     _change("network.start", "S", "start all processors", _all_requested("start")),
-    _change("network.restart", "R", "restart all workers after their running calls", _all_requested("restart")),
-    _change("network.stop", "K", "stop all processors; queues keep their messages", _all_requested("stop")),
-    _change("network.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
-    _change("network.copy", "B", "copy with everything in it", _copied_message, argument="name of the copy"),
-    _change("network.delete", "D", "delete the network and everything in it", _deleted_message, preview=_deletion_warnings),
-    _change("queue.purge", "X", "purge: move all waiting messages to the trash", _purged_message, warning=_waiting_warning),
-    _change("queue.requeue", "Q", "retry: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
-    _change("queue.move", "M", "move waiting messages to another queue", _moved_message, argument="to queue", warning=_waiting_warning),
-    _change("agent.drain", "C", "drain: keep running workers, accept no new ones", _agent_message, when=_has_requested_status("running")),
-    _change("agent.evacuate", "M", "drain, and move the work to other agents", _evacuated_message, when=_has_requested_status("running", "paused")),
-    _change("agent.resume", "C", "resume: accept new workers again", _agent_message, when=_has_requested_status("paused", "stopped")),
+    _change(
+        "network.restart",
+        "R",
+        "restart all workers after their running calls",
+        _all_requested("restart"),
+    ),
+    _change(
+        "network.stop",
+        "K",
+        "stop all processors; queues keep their messages",
+        _all_requested("stop"),
+    ),
+    _change(
+        "network.rename",
+        "M",
+        "rename; waiting messages move along",
+        _renamed_message,
+        argument="new name",
+    ),
+    _change(
+        "network.copy",
+        "B",
+        "copy with everything in it",
+        _copied_message,
+        argument="name of the copy",
+    ),
+    _change(
+        "network.delete",
+        "D",
+        "delete the network and everything in it",
+        _deleted_message,
+        preview=_deletion_warnings,
+    ),
+    _change(
+        "queue.purge",
+        "X",
+        "purge: move all waiting messages to the trash",
+        _purged_message,
+        warning=_waiting_warning,
+    ),
+    _change(
+        "queue.requeue",
+        "Q",
+        "retry: send dead letters back to their socket",
+        _requeued_message,
+        warning=_waiting_warning,
+    ),
+    _change(
+        "queue.move",
+        "M",
+        "move waiting messages to another queue",
+        _moved_message,
+        argument="to queue",
+        warning=_waiting_warning,
+    ),
+    _change(
+        "agent.drain",
+        "C",
+        "drain: keep running workers, accept no new ones",
+        _agent_message,
+        when=_has_requested_status("running"),
+    ),
+    _change(
+        "agent.evacuate",
+        "M",
+        "drain, and move the work to other agents",
+        _evacuated_message,
+        when=_has_requested_status("running", "paused"),
+    ),
+    _change(
+        "agent.resume",
+        "C",
+        "resume: accept new workers again",
+        _agent_message,
+        when=_has_requested_status("paused", "stopped"),
+    ),
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
-    _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message),
+    _change(
+        "agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message
+    ),
     _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed_message),
-    _change("version.restore", "R", "restore this version as a new one", _restored_message, preview=lambda control, target: plan_lines(versions.plan(control, target.address))),
+    _change(
+        "version.restore",
+        "R",
+        "restore this version as a new one",
+        _restored_message,
+        preview=lambda control, target: plan_lines(versions.plan(control, target.address)),
+    ),
     _change("call.cancel", "K", "cancel the call", _cancelled_message),
-)  # fmt: skip
+)

@@ -1,4 +1,7 @@
-"""Run plugins: a command of the cockpit, or a program in a view, in the background or in the terminal."""
+"""Run plugins: a command of the cockpit, or a program.
+
+A program runs in a view, in the background or in the terminal.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ class PluginRunner:
         if not plugin.dangerous:
             return ""
         if not plugin.about:
-            return "read-only mode: changes are disabled" * self._screen.cockpit.readonly
+            return "read-only mode: changes are disabled" if self._screen.cockpit.readonly else ""
         meant = [target for target in targets if target is not None]
         return confirmation.refusal(plugin.action, self._screen.action_state(meant, ()))
 
@@ -109,11 +112,11 @@ def _exit_message(name: str, code: int) -> tuple[str, Tone]:
 
 
 def _question(plugin: Plugin, lines: Sequence[str], unseen: int) -> list[Line]:
-    found = [
+    question = [
         line((plugin.action.words, Tone.STRONG), f", {plural(len(lines), 'time')}"),
         line(""),
         *(line(("$ ", Tone.DIM), (command, Tone.NOTE)) for command in lines[: confirmation.SHOWN]),
     ]
     if len(lines) > confirmation.SHOWN:
-        found.append(line(f"  and {len(lines) - confirmation.SHOWN} more"))
-    return [*found, *confirmation.hidden_warning(unseen)]
+        question.append(line(f"  and {len(lines) - confirmation.SHOWN} more"))
+    return [*question, *confirmation.hidden_warning(unseen)]

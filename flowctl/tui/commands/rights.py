@@ -1,4 +1,4 @@
-"""The actions that are not offered to a token or account, because the services would refuse them."""
+"""The actions not offered to a token or account, because the services would refuse them."""
 
 from __future__ import annotations
 
@@ -21,10 +21,17 @@ _NEEDS = {
     Right.APPROVE: ("approval.approve", "approval.reject"),
     Right.OPERATE: _REQUEUING,
     Right.DEVELOP: (
-        "charts.pin", "page.unpin", "page.rename", "page.delete", "library.insert", "source.run",
-        "draft.add", "rollout.promote", "rollout.abort",
+        "charts.pin",
+        "page.unpin",
+        "page.rename",
+        "page.delete",
+        "library.insert",
+        "source.run",
+        "draft.add",
+        "rollout.promote",
+        "rollout.abort",
     ),
-}  # fmt: skip
+}
 
 
 def denied_actions(control: Control) -> frozenset[str]:
@@ -34,5 +41,6 @@ def denied_actions(control: Control) -> frozenset[str]:
     account = accounts.current_if_known(control)
     if account and account.role not in DAEMONS:
         rights &= account.rights
-        denied.update((*_REPEATING, *_REQUEUING) if account.hides_payloads else ())
+        if account.hides_payloads:
+            denied.update(_REPEATING, _REQUEUING)
     return frozenset(denied.union(*(ids for right, ids in _NEEDS.items() if right not in rights)))

@@ -1,7 +1,7 @@
 """A second view beside a list, with details of the object under the cursor.
 
-On a tall screen, lists have these details below them until the user chooses a split view or closes it.
-A dashboard has its panels instead, so there the same keys turn, hide and scroll these.
+On a tall screen, lists have these details below them until the user chooses a split view or closes
+it. A dashboard has its panels instead, so there the same keys turn, hide and scroll these.
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ from flowctl.tui.widgets.textual_internals import call_after
 
 WIDE = 120
 """Minimum width to place the views side by side instead of one below the other."""
-_TALL, _TWO = 36, 170
-"""Minimum height of the screen for details below a list, and minimum width for charts or logs beside them."""
+_TALL = 36
+"""Minimum height of the screen for details below a list."""
+_TWO = 170
+"""Minimum width of the screen for charts or logs beside these details."""
 _DETAILED = frozenset(
     {"network", "processor", "queue", "agent", "worker", "call", "version", "schedule"}
 )
@@ -122,7 +124,9 @@ class SplitView(Widget, inherit_bindings=False):
         view = self.main_screen.view
         if self.word or self._dismissed or height < _TALL or not isinstance(view, ListView):
             return 0
-        return min(max(8, len(view.grid.board.rows) + 3), height // 2) * (view.kind in _DETAILED)
+        if view.kind not in _DETAILED:
+            return 0
+        return min(max(8, len(view.grid.board.rows) + 3), height // 2)
 
     def _place(self, target: Target, word: str) -> ViewPlace:
         bare = Target(target.kind, target.name, target.network)

@@ -20,17 +20,17 @@ def lend(app: App[Any], act: Callable[[], T]) -> T:
     Raises:
         SuspendNotSupported: there is no terminal.
     """
-    found: list[T] = []
+    returned: list[T] = []
     failed: list[Exception] = []
     with app.suspend():
         # A handler, not SIG_IGN, which the program would inherit.
         before = signal.signal(signal.SIGINT, lambda _number, _frame: None)
         try:
-            found.append(act())
+            returned.append(act())
         except Exception as error:  # noqa: BLE001 - raised again as soon as the terminal is back
             failed.append(error)
         finally:
             signal.signal(signal.SIGINT, before)
     if failed:
         raise failed[0]
-    return found[0]
+    return returned[0]

@@ -29,7 +29,7 @@ def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None
         named = [(context.name, _cluster(screen, context)) for context in known if len(known) > 1]
         named += [(name, _network(screen, name)) for name in ("", *networks())]
         typed = text.lower()
-        if typed:  # the words around a name match, too, but less
+        if typed:  # options whose name matches come before those that match only otherwise
             named.sort(key=lambda pair: (pair[0].lower() != typed, typed not in pair[0].lower()))
         return [option for _, option in named if typed in option[0].text.lower()]
 
@@ -54,9 +54,12 @@ def _cluster(screen: CommandScreen, context: Context) -> Option:
     note = ", ".join(marks).replace("readonly", "read-only")
     star = "*" if context.name == screen.cockpit.settings.context else " "
     shown = line(
-        ("cluster  ", Tone.DIM), (star, Tone.GOOD), f" {context.name:<14} ",
-        (f"{note}  " if note else "", Tone.WARN), (contexts.place(context), Tone.DIM),
-    )  # fmt: skip
+        ("cluster  ", Tone.DIM),
+        (star, Tone.GOOD),
+        f" {context.name:<14} ",
+        (f"{note}  " if note else "", Tone.WARN),
+        (contexts.place(context), Tone.DIM),
+    )
     return shown, partial(screen.run_command, f"ctx {context.name}")
 
 

@@ -1,4 +1,4 @@
-"""The tour of `flowctl demo`: a bar that names the next step, and advances when the user has done it."""
+"""The tour of `flowctl demo`: a bar that names the next step until the user has done it."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ _STEPS = (
     _Step(
         "price",
         _PRICE,
-        "Press {processor.retry} to retry the failed orders; if they fail again, {look.edit} edits the code.",
+        "Press {processor.retry} to retry the failed orders; "
+        "if they fail again, {look.edit} edits the code.",
     ),
 )
 _TO_GRAPH = "The tour continues in the graph: press {view.graph}."
@@ -91,8 +92,8 @@ class Tour(Bar):
     def _step(self) -> int:
         """Return the index of the first step that is not done."""
         done = self._progress
-        is_found = self._has_seen_failure or done.is_repaired
-        return [done.is_scaled, is_found, done.is_repaired, done.is_retried, False].index(False)
+        is_diagnosed = self._has_seen_failure or done.is_repaired
+        return [done.is_scaled, is_diagnosed, done.is_repaired, done.is_retried, False].index(False)
 
     def follow(self) -> None:
         """Show the instruction for the present step, view and selection."""

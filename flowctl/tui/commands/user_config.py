@@ -34,14 +34,16 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
         Misconfigured: a file cannot be read or is invalid.
     """
     source = toml_source.read(folder / plugins.FILE)
-    own = [_with_handler(plugin) for plugin in plugins.read(source, [view.word for view in views])]
-    registry.add(*(plugin.action for plugin in own))
+    user_plugins = [
+        _with_handler(plugin) for plugin in plugins.read(source, [view.word for view in views])
+    ]
+    registry.add(*(plugin.action for plugin in user_plugins))
     keys = keymap.load(registry, folder / keymap.FILE, preset)
     places = [frozenset({"global", *view.scopes, view.word}) for view in views]
-    for plugin in own:
+    for plugin in user_plugins:
         if reason := keymap.clash(plugin.action, keys, registry, places):
             raise plugins.clash(source, plugin.name, reason)
-    keys = replace(keys, own=keys.own | {plugin.action.id for plugin in own})
+    keys = replace(keys, own=keys.own | {plugin.action.id for plugin in user_plugins})
     listings = [view.word for view in views if "list" in view.scopes]
     looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), [*listings, "flows"])
     if "flows" in looks.looks:  # the former name

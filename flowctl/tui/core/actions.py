@@ -1,8 +1,8 @@
 """The registry of actions: keys, descriptions, scopes, and what each does.
 
-Keys, help, palette, hints and the command line all use this registry. An action has either a `Handler`,
-which calls a method of the view or of a part of the main screen, or an `Effect`, which describes a change:
-one call of a service per target, and the equivalent command.
+Keys, help, palette, hints and the command line all use this registry. An action has either a
+`Handler`, which calls a method of the view or of a part of the main screen, or an `Effect`, which
+describes a change: one call of a service per target, and the equivalent command.
 """
 
 from __future__ import annotations
@@ -65,7 +65,10 @@ class Effect:
 
 @dataclass(frozen=True)
 class Handler:
-    """A function, and the class of the view or screen part that it is called with. Create it with `on`."""
+    """A function, and the class of the view or screen part that it is called with.
+
+    Create it with `on`.
+    """
 
     receiver: type
     call: Callable[[Any], object]

@@ -1,8 +1,8 @@
 """Background threads for everything that may block.
 
-Each thread of the pool has its own `Control`. A `PeriodicReader` reads the same data periodically and passes each
-`FeedReading` to the screen. The thread of the screen never uses the database or the broker, so neither can
-freeze it.
+Each thread of the pool has its own `Control`. A `PeriodicReader` reads the same data periodically
+and passes each `FeedReading` to the screen. The thread of the screen never uses the database or the
+broker, so neither can freeze it.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class Job:
 
     act: Callable[[Control], None]
     on_error: Callable[[FlowError], None]
-    """Called with the error if `act` failed, or if the database or the broker could not be opened."""
+    """Called with the error if `act` failed, or the database or the broker could not be opened."""
     done: Callable[[], None]
     """Always called last."""
 
@@ -115,9 +115,8 @@ class PoolThread:
                     job.on_error(Unexpected(error))
                 finally:
                     job.done()
-                    del (
-                        job
-                    )  # it references a view with all its rows, and the next job may be far off
+                    # It references a view with all its rows, and the next job may be far off.
+                    del job
 
 
 class ThreadPool:

@@ -29,47 +29,92 @@ def recent(notices: Sequence[Notice], now: datetime) -> Notice | None:
 
 
 def message_lines(notice: Notice, width: int) -> list[Line]:
-    """Return a message in lines of equal width. A very long one loses its middle: the advice is at the end."""
+    """Return a message in lines of equal width.
+
+    A very long one loses its middle, because the advice is at the end.
+    """
     mark = _MARKS.get(notice.tone, "")
     room = max(8, width - len(mark) - 2)
-    found = wrap_words(line((" ".join(notice.text.splitlines()), notice.tone)), room)
-    if len(found) > _MESSAGE_ROWS:
-        found[1 : 2 - _MESSAGE_ROWS] = [line(("… (the whole text is in :messages)", Tone.DIM))]
-    longest = min(room, max(size(row.text) for row in found))
+    rows = wrap_words(line((" ".join(notice.text.splitlines()), notice.tone)), room)
+    if len(rows) > _MESSAGE_ROWS:
+        rows[1 : 2 - _MESSAGE_ROWS] = [line(("… (the whole text is in :messages)", Tone.DIM))]
+    longest = min(room, max(size(row.text) for row in rows))
     return [
         line(
             (f" {' ' * len(mark) if number else mark}", notice.tone), *fit(row, longest).spans, " "
         )
-        for number, row in enumerate(found)
+        for number, row in enumerate(rows)
     ]
 
 
 _HINTED = {
-    "approval.approve": "approve", "approval.reject": "reject",
-    "rollout.promote": "promote", "rollout.retry": "retry",
-    "failure.retry": "retry", "call.retry": "retry", "message.requeue": "retry",
-    "queue.requeue": "retry", "processor.retry": "retry", "version.restore": "restore",
-    "library.insert": "add to the network", "source.run": "run this commit",
-    "look.open": "open", "look.failures": "failures", "look.messages": "messages",
-    "view.tasks": "all tasks", "stage.more": "scale", "draft.code": "edit", "look.edit": "edit", "graph.try": "try",
-    "call.edit": "edit input", "calls.edit": "edit input", "look.trace": "timeline",
+    "approval.approve": "approve",
+    "approval.reject": "reject",
+    "rollout.promote": "promote",
+    "rollout.retry": "retry",
+    "failure.retry": "retry",
+    "call.retry": "retry",
+    "message.requeue": "retry",
+    "queue.requeue": "retry",
+    "processor.retry": "retry",
+    "version.restore": "restore",
+    "library.insert": "add to the network",
+    "source.run": "run this commit",
+    "look.open": "open",
+    "look.failures": "failures",
+    "look.messages": "messages",
+    "view.tasks": "all tasks",
+    "stage.more": "scale",
+    "draft.code": "edit",
+    "look.edit": "edit",
+    "graph.try": "try",
+    "call.edit": "edit input",
+    "calls.edit": "edit input",
+    "look.trace": "timeline",
     "look.path": "on the graph",
-    "logs.follow": "follow", "logs.level": "level", "logs.since": "since",
-    "feed.other": "changes", "journal.other": "events", "journal.command": "copy command",
-    "past.earlier": "earlier", "past.later": "later", "past.time": "time", "stats.since": "range",
-    "monitor.open": "open", "charts.pin": "pin",
-    "look.logs": "logs", "panel.next": "next panel", "draft.add": "add", "socket.send": "send",
-    "graph.bottleneck": "bottleneck", "graph.past": "past", "graph.next": "next problem",
-    "call.replay": "run again", "schedule.fire": "run now",
-    "processor.resume": "resume", "agent.resume": "resume", "schedule.resume": "resume",
+    "logs.follow": "follow",
+    "logs.level": "level",
+    "logs.since": "since",
+    "feed.other": "changes",
+    "journal.other": "events",
+    "journal.command": "copy command",
+    "past.earlier": "earlier",
+    "past.later": "later",
+    "past.time": "time",
+    "stats.since": "range",
+    "monitor.open": "open",
+    "charts.pin": "pin",
+    "look.logs": "logs",
+    "panel.next": "next panel",
+    "draft.add": "add",
+    "socket.send": "send",
+    "graph.bottleneck": "bottleneck",
+    "graph.past": "past",
+    "graph.next": "next problem",
+    "call.replay": "run again",
+    "schedule.fire": "run now",
+    "processor.resume": "resume",
+    "agent.resume": "resume",
+    "schedule.resume": "resume",
     "socket.resume": "resume",
-    "look.describe": "describe", "look.stats": "charts", "prompt.filter": "filter",
-    "networks.versions": "versions", "processors.versions": "versions",
-    "processor.pause": "pause", "schedule.pause": "pause", "agent.drain": "drain",
+    "look.describe": "describe",
+    "look.stats": "charts",
+    "prompt.filter": "filter",
+    "networks.versions": "versions",
+    "processors.versions": "versions",
+    "processor.pause": "pause",
+    "schedule.pause": "pause",
+    "agent.drain": "drain",
     "socket.pause": "pause",
-    "panel.enlarge": "enlarge", "text.wrap": "wrap", "text.copy": "copy", "beside": "split",
-    "prompt.command": "command", "help": "help", "back": "back", "quit": "quit",
-}  # fmt: skip
+    "panel.enlarge": "enlarge",
+    "text.wrap": "wrap",
+    "text.copy": "copy",
+    "beside": "split",
+    "prompt.command": "command",
+    "help": "help",
+    "back": "back",
+    "quit": "quit",
+}
 """The actions that have a hint, the most useful first, each with a short description.
 
 Actions that delete or stop something have none.
@@ -110,7 +155,7 @@ def hints(
     for action in actions:
         for key in keymap.of(action):
             bound.setdefault(key, []).append(action)
-    found: dict[str, str] = {}
+    labels: dict[str, str] = {}
     for action in (known[name] for name in _HINTED if name in known):
         if readonly and (action.group is Group.CHANGE or action.id in _RUNNING):
             continue
@@ -122,8 +167,8 @@ def hints(
         if action.id == "stage.more":
             key = f"{key} {keymap.key_label(known['stage.less'])}"
         sought = action.id == "prompt.filter" and "text.next" in known
-        found[key] = "search" if sought else _HINTED[action.id]
-    return list(found.items())
+        labels[key] = "search" if sought else _HINTED[action.id]
+    return list(labels.items())
 
 
 def bottom(chips: Sequence[Span], keys: Sequence[tuple[str, str]], width: int) -> Line:
@@ -159,7 +204,10 @@ def _fitting_hints(keys: Sequence[tuple[str, str]], width: int) -> list[tuple[st
 
 
 def span_at(spans: Sequence[Span], x: int) -> tuple[int, int]:
-    """Return the index of the span in a cell and the offset within it; the index is -1 after the last one."""
+    """Return the index of the span in a cell, and the offset within it.
+
+    The index is -1 after the last span.
+    """
     for number, span in enumerate(spans):
         if x < size(span.text):
             return number, x

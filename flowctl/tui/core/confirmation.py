@@ -50,7 +50,10 @@ def refusal(action: Action, action_state: ActionState) -> str:
     if action_state.link is Link.WAITING:
         return "not connected yet"
     if not action_state.link.fresh:
-        return f"{action_state.link}: the data is {action_state.age:.0f}s old; changes are disabled until it is current"
+        return (
+            f"{action_state.link}: the data is {action_state.age:.0f}s old; "
+            "changes are disabled until it is current"
+        )
     if not action_state.targets:
         return no_target_reason(action_state.hidden)
     return (
@@ -86,7 +89,11 @@ def needs_confirmation(action: Action, targets: Sequence[Target], argument: str 
 def place_of(targets: Sequence[Target], cluster: str) -> str:
     """Return the network, or the number of networks, and the cluster of the targets."""
     names = {target.network for target in targets if target.network}
-    network = names.pop() if len(names) == 1 else plural(len(names), "network") if names else ""
+    network = ""
+    if len(names) == 1:
+        network = names.pop()
+    elif names:
+        network = plural(len(names), "network")
     return " of ".join(filter(None, (network, cluster)))
 
 
@@ -98,7 +105,7 @@ def question(
     verb = effect.label if effect else action.words
     kind = targets[0].kind
     place = place_of(targets, cluster)
-    found = [
+    lines = [
         line(
             (verb, Tone.STRONG),
             f" {plural(len(targets), kind)}",
@@ -110,7 +117,7 @@ def question(
     ]
     for target in targets[:SHOWN]:
         effect_warning = effect.warning(target) if effect else ""
-        found.append(
+        lines.append(
             line(
                 "  ",
                 (target.address, Tone.NAME),
@@ -118,14 +125,14 @@ def question(
             )
         )
     if len(targets) > SHOWN:
-        found.append(line(f"  and {len(targets) - SHOWN} more"))
+        lines.append(line(f"  and {len(targets) - SHOWN} more"))
     if warning := managed_warning(action, targets[0]):
-        found.append(line((warning, Tone.WARN)))
-    return [*found, *hidden_warning(len(hidden))]
+        lines.append(line((warning, Tone.WARN)))
+    return [*lines, *hidden_warning(len(hidden))]
 
 
 def managed_warning(action: Action, target: Target) -> str:
-    """Return a warning if an action changes what a recipe file manages, as far as the view knows it."""
+    """Return a warning if an action changes what a recipe file manages, as far as is known."""
     file = target.document.get("managed_by")
     if not file or (action.effect and action.effect.verb not in _IN_RECIPES):
         return ""
@@ -141,21 +148,21 @@ def hidden_warning(hidden: int) -> list[Line]:
     )
 
 
-def reversal(verb: str, found: Due, now: datetime) -> list[Line]:
+def reversal(verb: str, due: Due, now: datetime) -> list[Line]:
     """Return the text of the confirmation before an undo or redo."""
     title = verb.capitalize()
-    lines = [line((f"{title} the change made {age(found.made.at, now)} ago?", Tone.STRONG))]
-    if found.over:
-        why = f"a later change cannot be undone: {found.over.action}, {found.over.result}"
+    lines = [line((f"{title} the change made {age(due.made.at, now)} ago?", Tone.STRONG))]
+    if due.over:
+        why = f"a later change cannot be undone: {due.over.action}, {due.over.result}"
         lines.append(line((why, Tone.WARN)))
     lines.append(line(""))
-    for entry in found.entries[:SHOWN]:
+    for entry in due.entries[:SHOWN]:
         lines += [
             line(f"  {entry.action}  ", (entry.result, Tone.NAME)),
             line(("  $ ", Tone.DIM), (entry.command, Tone.NOTE)),
         ]
-    if len(found.entries) > SHOWN:
-        lines.append(line(f"  and {len(found.entries) - SHOWN} more"))
+    if len(due.entries) > SHOWN:
+        lines.append(line(f"  and {len(due.entries) - SHOWN} more"))
     return lines
 
 

@@ -1,9 +1,12 @@
 """Base class of views that consist of framed panels, which the code calls tiles.
 
-A subclass creates its tiles and returns their places from `place_tiles`. Tiles with the same place are tabs, and
-tiles without one are hidden. Focus, tabs, enlarging and the mouse work the same way in all dashboards.
+A subclass creates its tiles and returns their places from `place_tiles`. Tiles with the same place
+are tabs, and tiles without one are hidden. Focus, tabs, enlarging and the mouse work the same way
+in all dashboards.
 
-    self.set_tiles(left := Tile("calls", Sheet(lambda width, height: lines)), right := Tile("log", ...))
+    left = Tile("calls", Sheet(lambda width, height: lines))
+    right = Tile("log", ...)
+    self.set_tiles(left, right)
 
     def place_tiles(self, area): return dict(zip((left, right), columns(area, 40, 1.0)))
 """
@@ -33,7 +36,7 @@ _AT_REST = 2
 
 
 class Sheet(Scrollable):
-    """Shows the lines that a function returns for its width and height; more lines can be scrolled."""
+    """Shows the lines that a function returns for its width and height; further ones scroll."""
 
     def __init__(self, content: Callable[[int, int], Sequence[Line]]) -> None:
         super().__init__()
@@ -50,7 +53,8 @@ class Sheet(Scrollable):
         width, height = self.size
         if self.display and width and height:
             lines = self.content(width, height)
-            self.top, self._total = max(0, min(self.top, len(lines) - height)), len(lines)
+            self.top = max(0, min(self.top, len(lines) - height))
+            self._total = len(lines)
             self.paint([cut_off(line, width) for line in lines[self.top : self.top + height]])
 
     def move(self, step: int) -> None:
@@ -95,14 +99,18 @@ class Dashboard(View):
         self._unchanged = 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
-        """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`.
+        """Return the places of the tiles, with their frames, in the order of Tab.
 
-        By default, all are tabs that fill the area.
+        Use `rows` and `columns`. By default, all are tabs that fill the area.
         """
         return dict.fromkeys(self.tiles, area)
 
     def pace(self, *, has_changed: bool, at_rest: float = 0.0) -> None:
-        """Read only every `at_rest` seconds after some readings without a change, and as usual after one."""
+        """Adapt the period of reads.
+
+        After some readings without a change, it is `at_rest` seconds; after a change, the usual
+        one.
+        """
         self._unchanged = 0 if has_changed else self._unchanged + 1
         self.period = at_rest if self._unchanged >= _AT_REST else type(self).period
         if self._feed:
@@ -164,7 +172,8 @@ class Dashboard(View):
         if not self.size.area:
             return
         self.places = self.place_tiles(self.size.region)
-        self.body, shown = self.focused_tile.body, {} if self._has_failed else self.shown
+        self.body = self.focused_tile.body
+        shown = {} if self._has_failed else self.shown
         if self._laid_out == (shown, self.body):
             return
         self._laid_out = shown, self.body
@@ -329,8 +338,29 @@ def _split(room: int, sizes: Sequence[float]) -> Iterator[tuple[int, int]]:
 
 
 ACTIONS = (
-    Action("panel.next", ("tab",), "next panel", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_next_tile(1))),
-    Action("panel.previous", ("shift+tab",), "previous panel", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_next_tile(-1))),
-    Action("panel.enlarge", ("=",), "enlarge the panel, or show all panels again", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_enlarge())),
+    Action(
+        "panel.next",
+        ("tab",),
+        "next panel",
+        Group.MOVE,
+        "dashboard",
+        handler=on(Dashboard, lambda view: view.do_next_tile(1)),
+    ),
+    Action(
+        "panel.previous",
+        ("shift+tab",),
+        "previous panel",
+        Group.MOVE,
+        "dashboard",
+        handler=on(Dashboard, lambda view: view.do_next_tile(-1)),
+    ),
+    Action(
+        "panel.enlarge",
+        ("=",),
+        "enlarge the panel, or show all panels again",
+        Group.MOVE,
+        "dashboard",
+        handler=on(Dashboard, lambda view: view.do_enlarge()),
+    ),
     *moves("panel", Group.MOVE, "beginning of the panel", "end of the panel"),
-)  # fmt: skip
+)

@@ -1,4 +1,7 @@
-"""What the failures on a screen have in common: computed in a thread, one error at a time, and remembered."""
+"""What the failures on a screen have in common.
+
+It is computed in a thread, one error at a time, and remembered.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from flowctl.tui.core.view import View
 
 _LIFETIME = timedelta(minutes=2)
 _GROWTH = 1.25
-"""Factor by which the number of failures changes before they are explained again within `_LIFETIME`."""
+"""Factor by which the number of failures must change to be explained again within `_LIFETIME`."""
 
 
 class ShownError(NamedTuple):
@@ -57,8 +60,8 @@ class Explanations:
 
     def of(self, kind: ErrorKind) -> Explanation | None:
         """Return the explanation of an error, if it is known."""
-        found: Explanation | None = self.reading(kind).value
-        return found
+        explanation: Explanation | None = self.reading(kind).value
+        return explanation
 
     def request(self, errors: Iterable[ShownError]) -> None:
         """Explain these errors in this order, unless they are up to date."""
@@ -70,7 +73,8 @@ class Explanations:
         due = next((error for error in self._pending if self._is_due(error, screen.now())), None)
         if self._is_running or due is None:
             return
-        self._is_running, selectors = True, self._selectors
+        self._is_running = True
+        selectors = self._selectors
 
         def read(control: Control) -> Explanation:
             within = selectors.applied(control, CallFilter())

@@ -1,4 +1,4 @@
-"""The header: where the user is, the state of the cluster and of the connection, and the tabs. Pure."""
+"""The header: the user's place, the state of cluster and connection, and the tabs. Pure."""
 
 from __future__ import annotations
 
@@ -91,15 +91,15 @@ def _size(labels: Sequence[Label]) -> int:
 
 
 def _tabs(tabs: Sequence[Tab], width: int) -> list[Label]:
-    """Return the tabs that fit: the first ones, the current one, and the last, which leads to the others."""
+    """Return the tabs that fit: the first ones, the current one, and the last (the menu)."""
     shown = list(tabs)
     while len(shown) > 2 and sum(len(tab.key + tab.name) + 3 for tab in shown) > width:
         shown.pop(-3 if shown[-2].current else -2)
-    found: list[Label] = []
+    labels: list[Label] = []
     for key, name, action, current in shown:
         tones = (Tone.HERE, Tone.HERE) if current else (Tone.KEY, Tone.PLAIN)
-        found += [Label(f" {key}", tones[0], action), Label(f" {name} ", tones[1], action)]
-    return found
+        labels += [Label(f" {key}", tones[0], action), Label(f" {name} ", tones[1], action)]
+    return labels
 
 
 def _status(state: State, tabs: Sequence[Label], width: int) -> list[Label]:
@@ -115,17 +115,19 @@ def _status(state: State, tabs: Sequence[Label], width: int) -> list[Label]:
 
 
 def _health(state: State, *, tabs: bool) -> list[Label]:
-    found = []
+    labels = []
     if state.readonly:
-        found.append(Label("read-only  ", Tone.WARN))
+        labels.append(Label("read-only  ", Tone.WARN))
     if state.link.fresh and state.problems is not None:
-        found.append(_problems(state.problems, state.alerts))
+        labels.append(_problems(state.problems, state.alerts))
     since = duration(float(int(state.age)))
     age = f", {since}" if state.link is Link.WAITING else f", {since} old"
     link = f"{state.link}{'' if state.link.fresh or state.age < 1 else age} "
-    found.append(Label(link, _TONES[state.link]))
+    labels.append(Label(link, _TONES[state.link]))
     # Tabs in the same row stay in their place while these texts change.
-    return [Label(" " * (27 + 11 * state.readonly - _size(found)) * tabs), *found]
+    reserved = 38 if state.readonly else 27
+    padding = " " * (reserved - _size(labels)) if tabs else ""
+    return [Label(padding), *labels]
 
 
 def _problems(problems: int, alerts: int) -> Label:
@@ -149,15 +151,15 @@ def _place(state: State, room: int) -> list[Label]:
         for up, crumb in reversed(list(enumerate(reversed(state.trail))))
     ]
     folded = [Label("…", Tone.DIM, 1)] if parents else []
-    found: list[Label] = []
+    labels: list[Label] = []
     for start, crumbs in (
         (program, [*cluster, *network, *parents]),
         (program, [*cluster, *chosen, *parents]),
         (program, [*cluster, *chosen, *folded]),
         ([], [*cluster, *chosen, *folded]),
     ):
-        found = [*start, Label(" ")]
-        found += [label for crumb in crumbs for label in (crumb, Label(" ▸ ", Tone.DIM))]
-        if _size(found) + size(here.text) <= room:
+        labels = [*start, Label(" ")]
+        labels += [label for crumb in crumbs for label in (crumb, Label(" ▸ ", Tone.DIM))]
+        if _size(labels) + size(here.text) <= room:
             break
-    return [*found, here._replace(text=one_line(here.text, max(1, room - _size(found))))]
+    return [*labels, here._replace(text=one_line(here.text, max(1, room - _size(labels))))]

@@ -4,9 +4,9 @@
     [keys]
     "processor.restart" = ["R", "f5"]
 
-Rules that a test holds for every preset: plain keys suffice; ctrl and F keys are aliases; changes live
-on few capitals and on + and -; nothing that changes stands on a key that is harmless in vim, less or
-tmux. The last is held for `keymap.toml`, too.
+A test checks these rules for every preset: plain keys suffice; ctrl and F keys are aliases; changes
+use only a few capitals, + and -; no change is bound to a key that is harmless in vim, less or tmux.
+The last rule is also enforced for `keymap.toml`.
 """
 
 from __future__ import annotations
@@ -100,25 +100,27 @@ class Keymap:
         return format_key(self.of(action)[0]) if self.of(action) else ""
 
     def among(self, actions: Iterable[Action]) -> Keymap:
-        """Return the keys where these actions are available: a key that the user chose is removed from other actions."""
-        there = list(actions)
-        taken = {key for action in there if action.id in self.own for key in self.of(action)}
+        """Return the keys where these actions are available.
+
+        A key that the user chose is removed from other actions.
+        """
+        available = list(actions)
+        taken = {key for action in available if action.id in self.own for key in self.of(action)}
         if not taken:
             return self
-        others = (action for action in there if action.id not in self.own)
+        others = (action for action in available if action.id not in self.own)
         left = {other.id: tuple(k for k in self.of(other) if k not in taken) for other in others}
         return Keymap({**self.keys, **left}, self.own)
 
     def find(self, key: str, actions: Iterable[Action], target: Target | None) -> Action | None:
-        """Return what a key does among the actions of a place: what a person chose comes first,
-        then the nearest scope.
+        """Return the action of a key: one that the user chose, else that of the nearest scope.
 
-        Where none fits the object as it is, the one whose reason not to is worth telling.
+        If none fits the present state of the object, the first is returned, to report why not.
         """
-        found = [action for action in actions if key in self.of(action)]
-        found.sort(key=lambda a: (a.id not in self.own, a.scope == "global", not a.kinds))
-        fitting = [a for a in found if a.when is None or (target and a.when(target))]
-        return next(iter([*fitting, *found]), None)
+        bound = [action for action in actions if key in self.of(action)]
+        bound.sort(key=lambda a: (a.id not in self.own, a.scope == "global", not a.kinds))
+        fitting = [a for a in bound if a.when is None or (target and a.when(target))]
+        return next(iter([*fitting, *bound]), None)
 
 
 def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
@@ -137,15 +139,15 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
             raise Misconfigured(wrong, remedy=f"one of {near}")
         raise source.wrong(["preset"], wrong, remedy=f"one of {near}")
     keys = {**_LEFT, **PRESETS[chosen]}
-    own = document.get("keys", {})
-    if not isinstance(own, dict):
+    user_keys = document.get("keys", {})
+    if not isinstance(user_keys, dict):
         raise source.wrong(["keys"], "[keys] must be a table of action IDs", remedy="id = [keys]")
-    for name, value in own.items():
+    for name, value in user_keys.items():
         its_keys = _own(registry, source, name, value, frozenset(keys.get(name, ())))
         keys[registry[name].id] = its_keys
     if chosen == "plain":
         keys |= {action.id: _plain(keys.get(action.id, action.keys)) for action in registry}
-    return Keymap(keys, frozenset(registry[name].id for name in own))
+    return Keymap(keys, frozenset(registry[name].id for name in user_keys))
 
 
 def _own(
@@ -160,14 +162,14 @@ def _own(
         raise source.wrong(
             ["keys", name], wrong, remedy="flowctl ui; enter :keymap to list all actions"
         )
-    words = [value] if isinstance(value, str) else value
-    if not isinstance(words, list) or not all(isinstance(word, str) for word in words):
+    keys = [value] if isinstance(value, str) else value
+    if not isinstance(keys, list) or not all(isinstance(word, str) for word in keys):
         wrong = f"{name} must be a key or a list of keys"
         raise source.wrong(["keys", name], wrong, remedy='"x"')
-    for key in words:
+    for key in keys:
         if why := _key_conflict(action, key, preset):
             raise source.wrong(["keys", name], why[0], remedy=why[1], word=key)
-    return tuple(words)
+    return tuple(keys)
 
 
 def _key_conflict(action: Action, key: str, preset: frozenset[str]) -> tuple[str, str] | None:
@@ -214,7 +216,10 @@ def clash(
         if key in NEVER:
             return f"{format_key(key)} does not work in every terminal"
         if (key in CHANGING) != changes:
-            return f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, and changes use no others"
+            return (
+                f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, "
+                "and changes use no others"
+            )
         for other in _neighbours(action, registry, places):
             if key in keys.of(other) and not _gives_way(other, key):
                 return f"{format_key(key)} is already bound to {other.id} ({other.words})"

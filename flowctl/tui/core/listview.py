@@ -92,7 +92,7 @@ class ListView(View):
         self.staged_changed()
 
     def _apply_layout(self, whole: Board) -> Board:
-        """Apply `views.toml` to a listing; if its settings are invalid, report it and change nothing."""
+        """Apply `views.toml` to a listing; if its settings are invalid, only report that."""
         try:
             look = self.main_screen.cockpit.user_config.layouts.check_layout(self.word, whole)
         except Misconfigured as error:
@@ -153,22 +153,22 @@ class ListView(View):
         total = len(grid.board.rows)
         shown = len(grid.rows)
         many = plural(total, self.kind) if total == shown else f"{shown:,} of {total:,} {self.word}"
-        found = [Span(many, Tone.STRONG)]
+        spans = [Span(many, Tone.STRONG)]
         if grid.filter.text:
-            found += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
+            spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.filter.note:
-            found.append(Span(f"  {grid.filter.note}", Tone.WARN))
+            spans.append(Span(f"  {grid.filter.note}", Tone.WARN))
         if self._unfit:
-            found.append(Span(f"  {self._unfit}", Tone.WARN))
+            spans.append(Span(f"  {self._unfit}", Tone.WARN))
         if grid.faults:
-            found.append(Span("  problems only", Tone.WARN))
+            spans.append(Span("  problems only", Tone.WARN))
         if grid.marks:
             hidden = len(grid.hidden_marks())
             note = f", {count(hidden)} hidden" if hidden else ""
-            found += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
+            spans += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
         if shown > grid.page:
-            found.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
-        return found
+            spans.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
+        return spans
 
     def command(self) -> str:
         """Return the listing as a command."""
@@ -180,8 +180,13 @@ class ListView(View):
     def memory(self) -> dict[str, Any]:
         """Keep cursor, order, filter and columns."""
         grid = self.grid
-        return {"key": grid.key, "order": grid.order, "wide": grid.wide, "faults": grid.faults,
-                "filter": grid.filter.text}  # fmt: skip
+        return {
+            "key": grid.key,
+            "order": grid.order,
+            "wide": grid.wide,
+            "faults": grid.faults,
+            "filter": grid.filter.text,
+        }
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
@@ -249,9 +254,9 @@ class ListView(View):
         rows = self.grid.rows
         at = self.grid.at
         for distance in range(1, len(rows) + 1):
-            found = (at + distance * step) % len(rows)
-            if rows[found].is_fault:
-                self.grid.move(found - at)
+            index = (at + distance * step) % len(rows)
+            if rows[index].is_fault:
+                self.grid.move(index - at)
                 return
         self.main_screen.show_message("no problems found", Tone.GOOD)
 

@@ -24,13 +24,13 @@ class Notice:
 
 def lines(notices: Sequence[Notice]) -> list[Line]:
     """Return messages as lines, oldest first."""
-    found = []
+    rows = []
     for message in notices:
-        found.append(
+        rows.append(
             line(
                 (f"{time_of_day(message.at, message.at)}  ", Tone.DIM), (message.text, message.tone)
             )
         )
         if message.command:
-            found.append(line("          ", ("$ ", Tone.DIM), (message.command, Tone.NOTE)))
-    return found or [line(("no messages yet", Tone.DIM))]
+            rows.append(line("          ", ("$ ", Tone.DIM), (message.command, Tone.NOTE)))
+    return rows or [line(("no messages yet", Tone.DIM))]

@@ -10,11 +10,11 @@ from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import printable
 
 
-def plan_lines(found: Plan) -> list[Line]:
-    """Return the lines of a plan; warnings and what it affects come first, as the rest may need scrolling."""
-    warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
-    changes = _lines(plan_text(found.changes, found.waiting, found.affected))
-    notes = [line(f"harmless: {printable(note)}") for note in found.recipe.notes]
+def plan_lines(plan: Plan) -> list[Line]:
+    """Return the lines of a plan; warnings and effects come first, as the rest may scroll away."""
+    warnings = [line((printable(warning), Tone.WARN)) for warning in plan.warnings]
+    changes = _lines(plan_text(plan.changes, plan.waiting, plan.affected))
+    notes = [line(f"harmless: {printable(note)}") for note in plan.recipe.notes]
     return [*warnings, *changes, *notes]
 
 

@@ -1,18 +1,21 @@
-"""`plugins.toml`: the user's keys for a command of the cockpit or a program, with the selected object as arguments.
+"""`plugins.toml`: the user's keys for a command of the cockpit or a program.
+
+They get the selected object as arguments.
 
     [ssh]
     key = "T"
     words = "a shell on the host"
-    on = "agent"                          # kinds of objects; or a view, such as `in = "logs"`; default: everywhere
-    run = ["ssh", "{name}"]               # started without a shell
+    on = "agent"              # kinds, or a view such as `in = "logs"`; default: everywhere
+    run = ["ssh", "{name}"]   # started without a shell
     terminal = true
 
     [dead]
     key = "I"
     command = ":queues /role=dead ready>0"
 
-Placeholders are `{name}`, `{network}`, `{address}`, `{kind}`, `{host}`, and keys and paths of the object's document.
-Values in `shell = "..."` are quoted. Values that begin with `-` are refused: a program would read them as options.
+Placeholders are `{name}`, `{network}`, `{address}`, `{kind}`, `{host}`, and keys and paths of the
+object's document. Values in `shell = "..."` are quoted. Values that begin with `-` are refused: a
+program would read them as options.
 """
 
 from __future__ import annotations
@@ -97,7 +100,7 @@ class Plugin:
 
 
 def _fill_template(text: str, target: Target | None, quote: Any) -> str:
-    return _FIELD.sub(lambda found: quote(_value(found[1], target)), text)
+    return _FIELD.sub(lambda match: quote(_value(match[1], target)), text)
 
 
 def _value(key: str, target: Target | None) -> str:
@@ -110,11 +113,11 @@ def _value(key: str, target: Target | None) -> str:
         "kind": target.kind,
         "host": target.name if target.kind in ("agent", "node") else None,
     }
-    found = known.get(key)
-    found = value_at(target.document, _ALIASES.get(key, key)) if found is None else found
-    if found is None or isinstance(found, dict | list):
+    stored = known.get(key)
+    stored = value_at(target.document, _ALIASES.get(key, key)) if stored is None else stored
+    if stored is None or isinstance(stored, dict | list):
         raise InvalidInput(f'{with_article(target.kind)} has no "{key}" here')
-    value = str(found)
+    value = str(stored)
     if value[:1] == "-" or not value.isprintable():
         raise InvalidInput(f'the {key} "{value}" is not safe in a command')
     return value
@@ -139,8 +142,11 @@ def _check(source: Written, name: str, declaration: Mapping[str, Any]) -> None:
         if key == "run" and not isinstance(value, list):
             raise source.wrong([name, key], f"{name}: run is a list of words", remedy=_EXAMPLE)
         if key not in _KEYS or not isinstance(value, _KEYS[key]):
-            raise source.wrong([name, key], f"{name}: invalid setting {key} = {value!r}",
-                               remedy="one of " + ", ".join(_KEYS))  # fmt: skip
+            raise source.wrong(
+                [name, key],
+                f"{name}: invalid setting {key} = {value!r}",
+                remedy="one of " + ", ".join(_KEYS),
+            )
 
 
 def _plugin(source: Written, name: str, declaration: Any, views: frozenset[str]) -> Plugin:
@@ -153,8 +159,11 @@ def _plugin(source: Written, name: str, declaration: Any, views: frozenset[str])
             [name], f"{name} needs exactly one of command, run and shell", remedy=_EXAMPLE
         )
     if ways == ["command"] and not declaration["command"].startswith(":"):
-        raise source.wrong([name, "command"], f"{name}: command must begin with a colon",
-                           remedy='command = ":queues /dead"')  # fmt: skip
+        raise source.wrong(
+            [name, "command"],
+            f"{name}: command must begin with a colon",
+            remedy='command = ":queues /dead"',
+        )
     run = tuple(declaration.get("run", ()))
     if not all(isinstance(word, str) for word in run):
         raise source.wrong([name, "run"], f"{name}: run is a list of words", remedy=_EXAMPLE)
@@ -182,21 +191,28 @@ def _action(
     kinds = _as_list(declaration.get("on", []))
     view = RENAMED.get(view, view)
     if view and view not in views:
-        raise source.wrong([name, "in"], f'{name}: unknown view "{view}"',
-                           remedy="one of " + ", ".join(sorted(views)))  # fmt: skip
+        raise source.wrong(
+            [name, "in"],
+            f'{name}: unknown view "{view}"',
+            remedy="one of " + ", ".join(sorted(views)),
+        )
     for kind in kinds:
         if not is_kind(kind):
-            raise source.wrong([name, "on"], f'{name}: unknown kind "{kind}"',
-                               remedy="flowctl explain kinds")  # fmt: skip
+            raise source.wrong(
+                [name, "on"], f'{name}: unknown kind "{kind}"', remedy="flowctl explain kinds"
+            )
     keys = _as_list(declaration.get("key", []))
     if not all(isinstance(key, str) and key for key in keys):
         raise source.wrong([name, "key"], f"{name}: key must be a key or a list of keys")
     return Action(
-        f"{PREFIX}{name}", tuple(keys), declaration.get("words", name), Group.PLUGINS,
+        f"{PREFIX}{name}",
+        tuple(keys),
+        declaration.get("words", name),
+        Group.PLUGINS,
         scope=view or ("object" if kinds else "global"),
         kinds=frozenset(kind_of(kind) for kind in kinds),
         danger=Danger.MODERATE if declaration.get("dangerous") else Danger.NONE,
-    )  # fmt: skip
+    )
 
 
 def _as_list(value: Any) -> Sequence[Any]:

@@ -35,9 +35,9 @@ class Execution:
 
 
 def environment(settings: Settings, *, readonly: bool) -> dict[str, str]:
-    """Return the environment of a program: `flowctl` uses the same cluster, but no password is passed."""
-    own = {"FLOWCTL_CONTEXT": settings.context, "FLOWCTL_CONFIG": str(settings.paths.config)}
-    return {**os.environ, **own} | ({"FLOWCTL_READONLY": "1"} if readonly else {})
+    """Return the environment of a program: `flowctl` uses the same cluster; it has no password."""
+    cluster = {"FLOWCTL_CONTEXT": settings.context, "FLOWCTL_CONFIG": str(settings.paths.config)}
+    return {**os.environ, **cluster} | ({"FLOWCTL_READONLY": "1"} if readonly else {})
 
 
 def answer(
@@ -49,9 +49,15 @@ def answer(
     """
     try:
         done = subprocess.run(
-            words, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-            errors="replace", timeout=RUN_TIMEOUT, check=False,
-        )  # fmt: skip
+            words,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=RUN_TIMEOUT,
+            check=False,
+        )
     except subprocess.TimeoutExpired as error:
         printed = [*_lines(error.stdout), *_lines(error.stderr)]
         why = f"ended after {RUN_TIMEOUT:.0f} s, the time limit in the cockpit"

@@ -52,8 +52,8 @@ class Application(Protocol):
     color_theme: ColorTheme
     threads: ThreadPool
     session_readonly: bool
-    denied: frozenset[str]
     """Whether read-only mode is on until the end of the session."""
+    denied: frozenset[str]
     input_history: InputHistory
     settings: Settings
     """The settings of the cluster that is shown."""
@@ -183,7 +183,10 @@ class TypeAheadQueue(Protocol):
         """Apply the kept keys: the data has arrived."""
 
     def defer(self, typed: str, act: Callable[[], None]) -> bool:
-        """Keep a function that needs the selection, if there is no data yet; return whether it was kept."""
+        """Keep a function that needs the selection if there is no data yet.
+
+        Return whether it was kept.
+        """
 
 
 class ViewScreen(Protocol):
@@ -234,7 +237,14 @@ class ViewScreen(Protocol):
         """Open a panel; an open one is closed first."""
 
     def confirm(
-        self, lines: Sequence[Line], yes: Callable[[], None], name: str = "", title: str = "",
+        self,
+        lines: Sequence[Line],
+        yes: Callable[[], None],
+        name: str = "",
+        title: str = "",
         commands: Sequence[str] = (),
-    ) -> None:  # fmt: skip
-        """Ask for confirmation with `y`, or by typing `name`; the equivalent `commands` can be copied."""
+    ) -> None:
+        """Ask for confirmation with `y`, or by typing `name`.
+
+        The equivalent `commands` can be copied.
+        """

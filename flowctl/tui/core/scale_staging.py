@@ -71,26 +71,29 @@ class ScaleStaging:
 
     def take(self) -> list[Staged]:
         """Return everything staged, and clear it."""
-        found = list(self._staged.values())
+        staged = list(self._staged.values())
         self._staged = {}
-        return found
+        return staged
 
     def spans(self) -> list[Span]:
         """Return the staged changes for the bottom bar."""
-        found: list[Span] = []
+        chips: list[Span] = []
         for staged in self._staged.values():
-            found += [Span(f" {staged.target.name} {staged.text} ", Tone.CHIP), Span(" ")]
-        return [*found, *_HINT] if found else []
+            chips += [Span(f" {staged.target.name} {staged.text} ", Tone.CHIP), Span(" ")]
+        return [*chips, *_HINT] if chips else []
 
 
 _HINT = (
-    Span(" ", Tone.DIM), Span("Enter", Tone.KEY), Span(" applies  ", Tone.DIM),
-    Span("Esc", Tone.KEY), Span(" discards", Tone.DIM),
-)  # fmt: skip
+    Span(" ", Tone.DIM),
+    Span("Enter", Tone.KEY),
+    Span(" applies  ", Tone.DIM),
+    Span("Esc", Tone.KEY),
+    Span(" discards", Tone.DIM),
+)
 
 
 def is_scalable(target: Target) -> bool:
-    """Return whether an object is a processor, or a socket that is shown with the concurrency of its processor."""
+    """Return whether an object is a processor, or a socket shown with that one's concurrency."""
     return target.kind == "processor" or concurrency_of(target) is not None
 
 
@@ -104,5 +107,5 @@ def scaled_by(target: Target) -> Target:
 def concurrency_of(target: Target) -> int | None:
     """Return the desired concurrency from the data of a processor."""
     value: Any = target.document.get("cpus", target.document.get("spec"))
-    found = value.get("cpus") if isinstance(value, dict) else value
-    return found if isinstance(found, int) else None
+    concurrency = value.get("cpus") if isinstance(value, dict) else value
+    return concurrency if isinstance(concurrency, int) else None

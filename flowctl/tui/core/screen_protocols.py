@@ -1,4 +1,7 @@
-"""What the parts of the main screen may use of it. They do not import the screen, which is made of them."""
+"""What the parts of the main screen may use of it.
+
+They do not import the screen, which is made of them.
+"""
 
 from __future__ import annotations
 

@@ -28,8 +28,8 @@ class Selectors(NamedTuple):
 
     def terms(self) -> str:
         """Return them as the text of a filter."""
-        found = map("=".join, self._pairs())
-        return " ".join(f'"{term}"' if " " in term else term for term in found)
+        terms = map("=".join, self._pairs())
+        return " ".join(f'"{term}"' if " " in term else term for term in terms)
 
     def _pairs(self) -> list[tuple[str, str]]:
         pairs = [*(("tag", tag) for tag in self.tags), ("ran-by", self.ran_by)]
@@ -42,7 +42,7 @@ def split_selectors(text: str) -> tuple[Selectors, str]:
     >>> split_selectors('failed tag=order=4711 "tag=Ann Lee" ran-by=price@')
     (Selectors(tags=('order=4711', 'Ann Lee'), ran_by=''), 'failed')
     """
-    terms = [(found[0] or found[2], found[1] or found[3]) for found in _TERM.findall(text)]
+    terms = [(groups[0] or groups[2], groups[1] or groups[3]) for groups in _TERM.findall(text)]
     tags = tuple(value for key, value in terms if key == "tag" and value)
     versions = [value for key, value in terms if key != "tag" and re.search(r"@\d+$", value)]
     return Selectors(tags, versions[-1] if versions else ""), _TERM.sub("", text).strip()

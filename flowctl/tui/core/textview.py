@@ -95,15 +95,15 @@ class TextView(SearchableView):
         """Return the name of the object, the position in the text, and the search."""
         pager = self.pager
         last = min(pager.top + pager.page, len(pager.shown))
-        found = [Span(self.place.crumb, Tone.STRONG)]
+        spans = [Span(self.place.crumb, Tone.STRONG)]
         if len(pager.shown) > pager.page:
-            found.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
+            spans.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
         if self._searched:
-            found += [Span("  /"), Span(self._searched, Tone.MATCH)]
-            found.append(Span(f" {pager.matches()} lines", Tone.DIM))
+            spans += [Span("  /"), Span(self._searched, Tone.MATCH)]
+            spans.append(Span(f" {pager.matches()} lines", Tone.DIM))
         if pager.only_matches:
-            found.append(Span("  matching lines only", Tone.WARN))
-        return found
+            spans.append(Span("  matching lines only", Tone.WARN))
+        return spans
 
     def memory(self) -> dict[str, Any]:
         """Return the position in the text."""
@@ -111,7 +111,8 @@ class TextView(SearchableView):
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
-        self.pager.top, self.pager.wrap = memory.get("top", 0), memory.get("wrap", self.wraps)
+        self.pager.top = memory.get("top", 0)
+        self.pager.wrap = memory.get("wrap", self.wraps)
 
     def search(self, text: str) -> None:
         """Highlight matches and go to the next one."""

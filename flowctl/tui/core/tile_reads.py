@@ -1,4 +1,4 @@
-"""Reads the data of panels in threads: only while they are visible, and only if it may have changed."""
+"""Reads the data of panels in threads: only while visible, and only if it may have changed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ QUIET = 10
 
 @dataclass(eq=False)
 class TileFeed:
-    """The data of one or several panels. Its clock are the readings of the view."""
+    """The data of one or several panels. It measures time in readings of the view."""
 
     reader: Callable[[], Read]
     """Returns the function that reads the data for the present selection."""
@@ -46,11 +46,13 @@ class TileFeed:
         self._age = QUIET
 
     def poll(self, view: View, stamp: object, *, ticks: int = 0) -> None:
-        """Start a read if one is due; `stamp` differs from the last one if the data may have changed."""
+        """Start a read if one is due; another `stamp` means that the data may have changed."""
         self._age += ticks
         if self._running or self._age < (QUIET if stamp == self._stamp else self.every):
             return
-        self._stamp, self._age, self._running = stamp, 0, object()
+        self._stamp = stamp
+        self._age = 0
+        self._running = object()
         read = self.reader()
         token = self._running
 

@@ -1,4 +1,4 @@
-"""Keep keys typed before a view shows its first data, and apply them in order as soon as it does."""
+"""Keep keys typed before a view shows its first data, and apply them in order when it does."""
 
 from __future__ import annotations
 
@@ -47,7 +47,10 @@ class TypeAhead:
         return self.defer(format_key(key), partial(screen.take, key, character))
 
     def defer(self, typed: str, act: Callable[[], None]) -> bool:
-        """Keep a function that needs the selection, if there is no data yet; return whether it was kept."""
+        """Keep a function that needs the selection if there is no data yet.
+
+        Return whether it was kept.
+        """
         if not self._is_early:
             return False
         if not self._waiting:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Any, ClassVar, cast
 
@@ -40,8 +40,10 @@ class View(Widget, inherit_bindings=False):
     key: ClassVar[str] = ""
     """The digit that opens it, if any."""
     scopes: ClassVar[frozenset[str]] = frozenset()
-    """Scopes whose keys are active beside the global ones and its own: `list`, `text`, `object` (it shows
-    objects), `pick` (there is a cursor on one)."""
+    """Scopes whose keys are active beside the global ones and its own.
+
+    They are `list`, `text`, `object` (it shows objects) and `pick` (there is a cursor on one).
+    """
     period: float = 1.0
     """Seconds between two reads; 0 reads once."""
     needs: ClassVar[bool] = False
@@ -110,8 +112,8 @@ class View(Widget, inherit_bindings=False):
 
     def targets(self) -> list[Target]:
         """Return the selection: the marked objects, or the object under the cursor."""
-        found = self.target()
-        return [found] if found else []
+        target = self.target()
+        return [target] if target else []
 
     def hidden_targets(self) -> list[Target]:
         """Return marked objects that the filter hides."""
@@ -169,7 +171,8 @@ class View(Widget, inherit_bindings=False):
         """Paint the heading into the frame, and the error if the first read failed."""
         if not self.frame.is_attached:
             return
-        (width, height), spans = self.size, self.headline()
+        width, height = self.size
+        spans = self.headline()
         error = self.reading.error if self.reading.at is None else None
         state = (width, height, spans, self.body.extent, error and error.message)
         if state == self._framed:
@@ -279,8 +282,8 @@ class View(Widget, inherit_bindings=False):
         """Return the state of the shown data."""
         if not self.period and self.reading.at:
             return Link.CONNECTED
-        found = self.reading.link(self.main_screen.now(), self.period)
-        return Link.STREAMING if found is Link.CONNECTED and self.streams else found
+        state = self.reading.link(self.main_screen.now(), self.period)
+        return Link.STREAMING if state is Link.CONNECTED and self.streams else state
 
     def age(self) -> float:
         """Return the seconds since the last data."""
@@ -296,7 +299,8 @@ class View(Widget, inherit_bindings=False):
     def read_later(self) -> None:
         """Use the present options when the data is read next."""
         if self._feed:
-            self._feed.read, self._feed.period = self.reader(), self.period or 3600.0
+            self._feed.read = self.reader()
+            self._feed.period = self.period or 3600.0
 
 
 def _title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
@@ -325,13 +329,17 @@ def switch(name: str, key: str, words: str, word: str, scope: str = "global") ->
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:
     """Return the actions that move the cursor, or scroll."""
     page_down = ("pagedown", "space", "ctrl+f") if scope == "text" else ("pagedown", "ctrl+f")
+
+    def move(name: str, keys: tuple[str, ...], words: str, call: Callable[[View], None]) -> Action:
+        return Action(f"{scope}.{name}", keys, words, group, scope, handler=on(View, call))
+
     return (
-        Action(f"{scope}.down", ("j", "down"), "down", group, scope, handler=on(View, lambda view: view.do_move(1))),
-        Action(f"{scope}.up", ("k", "up"), "up", group, scope, handler=on(View, lambda view: view.do_move(-1))),
-        Action(f"{scope}.page-down", page_down, "a page down", group, scope, handler=on(View, lambda view: view.do_page(1))),
-        Action(f"{scope}.page-up", ("pageup",), "a page up", group, scope, handler=on(View, lambda view: view.do_page(-1))),
-        Action(f"{scope}.half-down", (")", "ctrl+d"), "half a page down", group, scope, handler=on(View, lambda view: view.do_page(0.5))),
-        Action(f"{scope}.half-up", ("(", "ctrl+u"), "half a page up", group, scope, handler=on(View, lambda view: view.do_page(-0.5))),
-        Action(f"{scope}.top", ("g", "home"), first, group, scope, handler=on(View, lambda view: view.do_edge(-1))),
-        Action(f"{scope}.bottom", ("G", "end"), last, group, scope, handler=on(View, lambda view: view.do_edge(1))),
-    )  # fmt: skip
+        move("down", ("j", "down"), "down", lambda view: view.do_move(1)),
+        move("up", ("k", "up"), "up", lambda view: view.do_move(-1)),
+        move("page-down", page_down, "a page down", lambda view: view.do_page(1)),
+        move("page-up", ("pageup",), "a page up", lambda view: view.do_page(-1)),
+        move("half-down", (")", "ctrl+d"), "half a page down", lambda view: view.do_page(0.5)),
+        move("half-up", ("(", "ctrl+u"), "half a page up", lambda view: view.do_page(-0.5)),
+        move("top", ("g", "home"), first, lambda view: view.do_edge(-1)),
+        move("bottom", ("G", "end"), last, lambda view: view.do_edge(1)),
+    )

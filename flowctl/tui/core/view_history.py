@@ -38,7 +38,7 @@ class ViewPlace:
         """Its text in the breadcrumbs."""
         if self.about is None:
             return self.view
-        name = _ID.sub(lambda found: found[0][:12], self.about.address)
+        name = _ID.sub(lambda match: match[0][:12], self.about.address)
         view = "" if self.view == self.about.kind else self.view
         return f"{self.about.kind} {name} {view}".strip()
 

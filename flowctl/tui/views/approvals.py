@@ -13,8 +13,8 @@ from flowctl.tui.core.targets import Target
 
 def _decision(verb: str, key: str, verdict: Verdict) -> Action:
     def decide(control: Control, target: Target, comment: str) -> str:
-        found = approvals.decide(control, target.name, verdict, comment)
-        return f"call {found.id[:12]} of {found.socket} {verdict}"
+        call = approvals.decide(control, target.name, verdict, comment)
+        return f"call {call.id[:12]} of {call.socket} {verdict}"
 
     def arguments(target: Target, comment: str) -> list[str]:
         return [target.name[:12], *(["-m", comment] if comment else [])]
@@ -26,7 +26,8 @@ def _decision(verb: str, key: str, verdict: Verdict) -> Action:
 class Approvals(ListView):
     """A row for each call, oldest first."""
 
-    word, also = "approvals", ("inbox",)
+    word = "approvals"
+    also = ("inbox",)
     words = "Calls that wait for a decision"
     none = "no call waits for a decision; a processor with `type: approval` holds calls for one"
     kind = "approval"
@@ -34,6 +35,7 @@ class Approvals(ListView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
-        return _decision("approve", "A", Verdict.APPROVED), _decision(
-            "reject", "R", Verdict.REJECTED
+        return (
+            _decision("approve", "A", Verdict.APPROVED),
+            _decision("reject", "R", Verdict.REJECTED),
         )

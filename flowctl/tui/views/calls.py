@@ -61,9 +61,9 @@ def _again(control: Control, target: Target, argument: str) -> str:
     if old.status is CallStatus.FAILED:
         replays.retry(control, [old], edited, named=True)
         return f"{old.id[:12]} runs again with a new input"
-    found = replays.replay(control, old.id, edited)
+    repeat = replays.replay(control, old.id, edited)
     return "; ".join(
-        [f"{old.id[:12]} runs again with a new input as {found.id[:12]}", *found.notes]
+        [f"{old.id[:12]} runs again with a new input as {repeat.id[:12]}", *repeat.notes]
     )
 
 
@@ -74,8 +74,8 @@ def _again_line(target: Target, argument: str) -> str:
 
 
 def _replay(control: Control, target: Target, _argument: str) -> str:
-    found = replays.replay(control, target.name)
-    return "; ".join([f"{target.name[:12]} runs again as {found.id[:12]}", *found.notes])
+    repeat = replays.replay(control, target.name)
+    return "; ".join([f"{target.name[:12]} runs again as {repeat.id[:12]}", *repeat.notes])
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
@@ -100,33 +100,58 @@ def _version_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _replay_version(control: Control, target: Target, _argument: str) -> str:
-    found = replay_plans.carry_out(control, _version_plan(control, target))
-    return f"{target.address}: {plural(len(found), 'call')} replayed"
+    repeats = replay_plans.carry_out(control, _version_plan(control, target))
+    return f"{target.address}: {plural(len(repeats), 'call')} replayed"
 
 
-_ENDED, _FAILED = _status(*TERMINAL), _status(CallStatus.FAILED)
+_ENDED = _status(*TERMINAL)
+_FAILED = _status(CallStatus.FAILED)
 CHANGES = (
     change(
-        "call.replay", "R", "replay: run the call again as a new run", Danger.MILD,
-        Effect(command("replay"), _replay, "replay"), _ENDED,
+        "call.replay",
+        "R",
+        "replay: run the call again as a new run",
+        Danger.MILD,
+        Effect(command("replay"), _replay, "replay"),
+        _ENDED,
     ),
     change(
-        "call.retry", "Q", "retry the failed call in its run", Danger.MILD,
-        Effect(command("errors retry"), _retry, "retry"), _FAILED,
+        "call.retry",
+        "Q",
+        "retry the failed call in its run",
+        Danger.MILD,
+        Effect(command("errors retry"), _retry, "retry"),
+        _FAILED,
     ),
     change(
-        "call.again", "A", "run the call again with a new input", Danger.MILD,
-        Effect(_again_line, _again, "again", argument="input as JSON"), _ENDED,
+        "call.again",
+        "A",
+        "run the call again with a new input",
+        Danger.MILD,
+        Effect(_again_line, _again, "again", argument="input as JSON"),
+        _ENDED,
     ),
     change(
-        "call.forget", "D", "delete the failure and its dead letter for good", Danger.MODERATE,
-        Effect(command("errors rm", lambda target, _: [target.name, "-y"]), _forget, "forget"), _FAILED,
+        "call.forget",
+        "D",
+        "delete the failure and its dead letter for good",
+        Danger.MODERATE,
+        Effect(command("errors rm", lambda target, _: [target.name, "-y"]), _forget, "forget"),
+        _FAILED,
     ),
     change(
-        "version.replay", "Q", "replay the calls that this version ran", Danger.MODERATE,
-        Effect(command("replay --ran-by", lambda target, _: [target.address, "-y"]), _replay_version, "replay", preview=_version_preview),
+        "version.replay",
+        "Q",
+        "replay the calls that this version ran",
+        Danger.MODERATE,
+        Effect(
+            command("replay --ran-by", lambda target, _: [target.address, "-y"]),
+            _replay_version,
+            "replay",
+            preview=_version_preview,
+        ),
     ),
-)  # fmt: skip
+)
 
 
 class Repeating(View):
@@ -151,17 +176,17 @@ class Repeating(View):
 
         def job(control: Control) -> None:
             try:
-                found = replays.read_input(control, calls.find(control, target.name))
+                given = replays.read_input(control, calls.find(control, target.name))
             except FlowError as error:
                 self.post_message(Repeating.Given(target, "", error.message))
             else:
-                text = _editable(found)
+                text = _editable(given)
                 why = (
                     ""
                     if text
                     else "the input cannot be edited in one line; use flowctl replay --edit"
                 )
-                self.post_message(Repeating.Given(target, text, why, found.body))
+                self.post_message(Repeating.Given(target, text, why, given.body))
 
         self.main_screen.threads.submit(job)
 
@@ -199,7 +224,8 @@ def _editable(given: Value) -> str:
 class CallsView(ListView, Repeating):
     """A row for each call, newest first."""
 
-    word, also = "calls", ()
+    word = "calls"
+    also = ()
     none = "no calls on record; press `J` on a processor in the graph, or enter `:send SOCKET JSON`"
     words = "Recent calls: status, duration and errors"
     key = "9"
@@ -211,31 +237,42 @@ class CallsView(ListView, Repeating):
         """Return its actions."""
         return (
             *CHANGES,
-            Action("calls.edit", ("e",), "edit the input and run the call again", Group.LOOK, "calls",
-                   _CALL, handler=on(Repeating, lambda view: view.do_edit())),
-        )  # fmt: skip
+            Action(
+                "calls.edit",
+                ("e",),
+                "edit the input and run the call again",
+                Group.LOOK,
+                "calls",
+                _CALL,
+                handler=on(Repeating, lambda view: view.do_edit()),
+            ),
+        )
 
     _depth = DEPTHS[0]
     _last_filter: CallFilter | None = None
     """None before the first read: a reopened view filters its remembered rows earlier."""
 
     def call_filter(self) -> CallFilter:
-        """Return the database filter; status, processor, run and version in the text filter apply to all calls."""
+        """Return the database filter.
+
+        Status, processor, run and version in the text filter apply to all calls, not only the
+        listed ones.
+        """
         about = self.place.about
         text = self.grid.filter.text
-        found = CallFilter(network=self.selection().network)
+        selected = CallFilter(network=self.selection().network)
         if about is not None:
-            found = _about(found, about)
+            selected = _about(selected, about)
         status = re.search(r"(?<!\S)status=(\w+)(?!\S)", text)
         if status and status[1] in set(CallStatus):
-            found = replace(found, status=(CallStatus(status[1]),))
+            selected = replace(selected, status=(CallStatus(status[1]),))
         if processor := re.search(r"(?<!\S)processor=([\w-]+)(?!\S)", text):
-            found = replace(found, processor=processor[1])
+            selected = replace(selected, processor=processor[1])
         if run := re.search(r"(?<!\S)run=(\w{32})(?!\S)", text):
-            found = replace(found, run_id=run[1])
+            selected = replace(selected, run_id=run[1])
         if version := re.search(r"(?<!\S)version=@?([0-9]{1,9})(?!\S)", text):
-            found = replace(found, version=int(version[1]))
-        return found
+            selected = replace(selected, version=int(version[1]))
+        return selected
 
     def reader(self) -> Read:
         """Read the newest of them."""
@@ -265,17 +302,20 @@ class CallsView(ListView, Repeating):
         """Read older calls when the end becomes visible."""
         grid = self.grid
         read = len(self.grid.board.rows)
-        seen = grid.top + grid.page
+        lower_edge = grid.top + grid.page
         is_filtered = bool(grid.filter.tests) or grid.faults
-        depth = rows_to_read(DEPTHS, self._depth, seen, len(grid.rows), is_filtered=is_filtered)
+        depth = rows_to_read(
+            DEPTHS, self._depth, lower_edge, len(grid.rows), is_filtered=is_filtered
+        )
         if depth == self._depth or (depth > self._depth and read < self._depth):
             return
-        self._depth, self.period = depth, max(1.0, depth / _PER_SECOND)
+        self._depth = depth
+        self.period = max(1.0, depth / _PER_SECOND)
         self.read_again()
 
     def heading(self) -> list[Span]:
         """Show the number of recorded calls if only the newest are listed."""
-        found = super().heading()
+        spans = super().heading()
         board_ = self.grid.board
         if board_.total > len(board_.rows):
             many = (
@@ -285,17 +325,20 @@ class CallsView(ListView, Repeating):
             )
             newest = f"the newest {len(board_.rows):,} of {many} calls"
             if len(self.grid.rows) == len(board_.rows):
-                return [Span(newest, Tone.STRONG), *found[1:]]
-            found.insert(1, Span(f"  {newest}", Tone.DIM))
-        return found
+                return [Span(newest, Tone.STRONG), *spans[1:]]
+            spans.insert(1, Span(f"  {newest}", Tone.DIM))
+        return spans
 
     def command(self) -> str:
         """Return the listing as a command."""
         which = self.call_filter()
         pairs = (
-            ("-n", which.network), ("--processor", which.processor), ("--socket", which.socket),
-            ("--run", which.run_id), ("--status", ",".join(which.status)),
-        )  # fmt: skip
+            ("-n", which.network),
+            ("--processor", which.processor),
+            ("--socket", which.socket),
+            ("--run", which.run_id),
+            ("--status", ",".join(which.status)),
+        )
         words = (word for pair in pairs if pair[1] for word in pair)
         return line("flowctl", "ls", "calls", *words, *self.selectors().options())
 
@@ -328,9 +371,16 @@ class CallView(TextView, Repeating):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("call.edit", ("e",), "edit the input and run the call again", Group.LOOK, "call",
-                   _CALL, handler=on(Repeating, lambda view: view.do_edit())),
-        )  # fmt: skip
+            Action(
+                "call.edit",
+                ("e",),
+                "edit the input and run the call again",
+                Group.LOOK,
+                "call",
+                _CALL,
+                handler=on(Repeating, lambda view: view.do_edit()),
+            ),
+        )
 
     def reader(self) -> Read:
         """Read all records of the call."""
@@ -345,10 +395,10 @@ class CallView(TextView, Repeating):
     def target(self) -> Target | None:
         """Return the call, as it was read."""
         about = self.place.about
-        found = self.reading.value
-        if about is None or not isinstance(found, CallRecords):
+        records = self.reading.value
+        if about is None or not isinstance(records, CallRecords):
             return about
-        return Target("call", found.call.id, found.call.network, builtin(found.call))
+        return Target("call", records.call.id, records.call.network, builtin(records.call))
 
     def command(self) -> str:
         """Return the same as a command."""

@@ -38,8 +38,8 @@ class Detail(TextView):
     def target(self) -> Target:
         """Return the object, as it was read."""
         about = _about(self)
-        found = self.reading.value
-        document = found.document if isinstance(found, Sheet) else {}
+        details = self.reading.value
+        document = details.document if isinstance(details, Sheet) else {}
         return Target(about.kind, about.name, about.network, document)
 
 
@@ -132,7 +132,7 @@ def _about(view: TextView) -> Target:
 
 
 def sheet_lines(shown: Sheet, width: int = 0) -> list[Line]:
-    """Return everything about one object as lines; its properties in as many columns as fit `width`."""
+    """Return everything about one object as lines; its properties fill `width` in columns."""
     return list(_sheet_lines(shown, width))
 
 

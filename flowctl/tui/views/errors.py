@@ -53,8 +53,8 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    found, notes = replays.retriable(control, _calls(control, target))
-    count = len(replays.retry(control, found))
+    failed, notes = replays.retriable(control, _calls(control, target))
+    count = len(replays.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 
@@ -63,8 +63,8 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
     if not kind:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
-    found = _calls(control, target, repeated=True)
-    return f"{target.name}: {plural(removed_failures.remove(control, found), 'failure')} deleted"
+    failed = _calls(control, target, repeated=True)
+    return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
 
 
 def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
@@ -92,14 +92,20 @@ def _amount(target: Target) -> str:
 
 CHANGES = (
     change(
-        "failure.retry", "Q", "retry all calls of this group", Danger.MODERATE,
+        "failure.retry",
+        "Q",
+        "retry all calls of this group",
+        Danger.MODERATE,
         Effect(_command("retry", "retry"), _retry, "retry", warning=_amount),
     ),
     change(
-        "failure.forget", "D", "delete these failures and dead letters for good", Danger.SEVERE,
+        "failure.forget",
+        "D",
+        "delete these failures and dead letters for good",
+        Danger.SEVERE,
         Effect(_command("rm", "purge"), _forget, "forget", warning=_amount),
     ),
-)  # fmt: skip
+)
 
 
 def _kind(row: Row) -> failures.ErrorKind:
@@ -112,10 +118,12 @@ class Failures(ListView):
 
     DEFAULT_CSS = "Failures > .explanation { layer: content; height: 0; margin: 0 2 1 2; }"
 
-    word, also = "errors", ("failures", "dead")
+    word = "errors"
+    also = ("failures", "dead")
     none = "no failures on record"
     words = "Failed calls and dead letters by socket and exception"
-    kind, shell = "failure", "errors"
+    kind = "failure"
+    shell = "errors"
     period = 2.0
     takes_selectors = True
 
@@ -141,17 +149,17 @@ class Failures(ListView):
         selectors = self.selectors()
 
         def read(control: Control) -> Board:
-            found = failures.groups(
+            groups = failures.groups(
                 control, selected.network, selectors.applied(control, CallFilter())
             )
             if selected.processor:
-                found = [
-                    item
-                    for item in found
-                    if item.socket.startswith(socket_prefix(selected.processor))
+                groups = [
+                    group
+                    for group in groups
+                    if group.socket.startswith(socket_prefix(selected.processor))
                 ]
             now = control.clock.now()
-            return board(table(found, now, lambda g: explained((g.network, g.socket, g.type))))
+            return board(table(groups, now, lambda g: explained((g.network, g.socket, g.type))))
 
         return read
 
@@ -161,7 +169,10 @@ class Failures(ListView):
         return Target(self.kind, row.name, row.network, document)
 
     def paint_frame(self) -> None:
-        """Explain the selected error first, then the newest ones; called whenever something may have changed."""
+        """Explain the selected error first, then the newest ones.
+
+        Called whenever something may have changed.
+        """
         if self._panel.is_attached:
             rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
             self._explanations.select(self.selectors())
@@ -179,13 +190,13 @@ class Failures(ListView):
         reading = self._explanations.reading(_kind(row))
         if reading.at is None and reading.error is None:
             return []
-        found = (
+        causes = (
             [Line((Span(reading.error.message, Tone.BAD),))]
             if reading.error
             else cause_lines(reading.value)
         )
         title = Line((Span(f"{printable(row.name)}, against successful calls", Tone.TITLE),))
-        return [title, *(piece for whole in found for piece in wrap_words(whole, width))]
+        return [title, *(piece for whole in causes for piece in wrap_words(whole, width))]
 
     def do_enter(self) -> None:
         """Open the calls of the group, or its dead letters if no call is recorded."""

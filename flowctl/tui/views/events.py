@@ -25,7 +25,8 @@ from flowctl.tui.core.view import switch
 from flowctl.tui.core.view_history import ViewPlace
 
 _ROWS = 500
-_EVENT, _CHANGE = frozenset({"event"}), frozenset({"change"})
+_EVENT = frozenset({"event"})
+_CHANGE = frozenset({"change"})
 
 
 class EventList(ListView):
@@ -88,7 +89,8 @@ class EventList(ListView):
 class Events(EventList):
     """A row for each event; Enter opens its object."""
 
-    word, also = "events", ("feed",)
+    word = "events"
+    also = ("feed",)
     words = "Events, newest first; Tab shows the change history"
     key = "8"
     kind = "event"
@@ -99,9 +101,17 @@ class Events(EventList):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("feed.follow", ("s",), "follow new entries, or pause", Group.LOOK, "events", _EVENT, handler=on(EventList, lambda view: view.do_follow())),
+            Action(
+                "feed.follow",
+                ("s",),
+                "follow new entries, or pause",
+                Group.LOOK,
+                "events",
+                _EVENT,
+                handler=on(EventList, lambda view: view.do_follow()),
+            ),
             switch("feed.other", "tab", "show the change history", "history", scope="events"),
-        )  # fmt: skip
+        )
 
     def reader(self) -> Read:
         """Read the newest events, of one object or of all."""
@@ -137,26 +147,44 @@ class Events(EventList):
 
 
 def _events(control: Control, which: events.EventQuery) -> Board:
-    found = events.newest(control, which, _ROWS)
-    return board(feed(reversed(found), control.clock.now()))
+    newest = events.newest(control, which, _ROWS)
+    return board(feed(reversed(newest), control.clock.now()))
 
 
 class History(EventList):
     """A row for each change with its command."""
 
-    word, also = "history", ("journal", "changes")
+    word = "history"
+    also = ("journal", "changes")
     words = "Changes made by users, with command; undo and redo"
-    kind, shell = "change", "history"
+    kind = "change"
+    shell = "history"
     none = "no changes; every change of a user is listed here with its command"
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("journal.follow", ("s",), "follow new entries, or pause", Group.LOOK, "history", _CHANGE, handler=on(EventList, lambda view: view.do_follow())),
+            Action(
+                "journal.follow",
+                ("s",),
+                "follow new entries, or pause",
+                Group.LOOK,
+                "history",
+                _CHANGE,
+                handler=on(EventList, lambda view: view.do_follow()),
+            ),
             switch("journal.other", "tab", "show the events", "events", scope="history"),
-            Action("journal.command", ("e",), "copy the command of the change", Group.LOOK, "history", _CHANGE, handler=on(History, lambda view: view.do_copy_entry())),
-        )  # fmt: skip
+            Action(
+                "journal.command",
+                ("e",),
+                "copy the command of the change",
+                Group.LOOK,
+                "history",
+                _CHANGE,
+                handler=on(History, lambda view: view.do_copy_entry()),
+            ),
+        )
 
     def reader(self) -> Read:
         """Read the newest changes."""
@@ -197,5 +225,5 @@ class History(EventList):
 
 
 def _history(control: Control, network: str) -> Board:
-    found = change_log.history(control, network, limit=_ROWS)
-    return board(history(found, control.clock.now()))
+    entries = change_log.history(control, network, limit=_ROWS)
+    return board(history(entries, control.clock.now()))

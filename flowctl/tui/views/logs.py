@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from flowctl.render.basics.lines import Line, Span, line
@@ -39,7 +40,8 @@ _STAMPS = {"time": "full", "full": "none", "none": "time"}
 class Logs(SearchableView):
     """All logs, or those of one object."""
 
-    word, also = "logs", ("log",)
+    word = "logs"
+    also = ("log",)
     words = "Logs of daemons, workers and functions on all hosts"
     key = "7"
     takes = True
@@ -48,18 +50,51 @@ class Logs(SearchableView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+
+        def action(name: str, key: str, words: str, call: Callable[[Logs], None]) -> Action:
+            return Action(name, (key,), words, Group.LOGS, "logs", handler=on(Logs, call))
+
         return (
-            Action("logs.follow", ("s",), "follow new lines, or pause", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_follow())),
-            Action("logs.level", ("v",), "minimum level: all, info, warning, error", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_level())),
-            Action("logs.stamps", ("t",), "timestamps: time, date and time, none", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_stamps())),
-            Action("logs.since", ("'",), "choose the start time", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_since())),
-            Action("logs.mark", ("m",), "draw a line after the newest entry", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_rule())),
-            Action("logs.json", ("J",), "format JSON", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_pretty())),
-            Action("logs.clear", ("E",), "clear the screen; the logs are kept", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_empty())),
-            Action("logs.previous", ("p",), "go to the previous start of a worker", Group.LOGS, "logs", handler=on(Logs, lambda view: view.do_previous())),
-            Action("look.previous", ("p",), "previous logs: before the last start", Group.LOOK, "object",
-                   frozenset({"worker", "processor", "deployment"}), handler=on(Navigation, lambda navigation: navigation.do_former())),
-        )  # fmt: skip
+            action("logs.follow", "s", "follow new lines, or pause", lambda view: view.do_follow()),
+            action(
+                "logs.level",
+                "v",
+                "minimum level: all, info, warning, error",
+                lambda view: view.do_level(),
+            ),
+            action(
+                "logs.stamps",
+                "t",
+                "timestamps: time, date and time, none",
+                lambda view: view.do_stamps(),
+            ),
+            action("logs.since", "'", "choose the start time", lambda view: view.do_since()),
+            action(
+                "logs.mark", "m", "draw a line after the newest entry", lambda view: view.do_rule()
+            ),
+            action("logs.json", "J", "format JSON", lambda view: view.do_pretty()),
+            action(
+                "logs.clear",
+                "E",
+                "clear the screen; the logs are kept",
+                lambda view: view.do_empty(),
+            ),
+            action(
+                "logs.previous",
+                "p",
+                "go to the previous start of a worker",
+                lambda view: view.do_previous(),
+            ),
+            Action(
+                "look.previous",
+                ("p",),
+                "previous logs: before the last start",
+                Group.LOOK,
+                "object",
+                frozenset({"worker", "processor", "deployment"}),
+                handler=on(Navigation, lambda navigation: navigation.do_former()),
+            ),
+        )
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -129,21 +164,21 @@ class Logs(SearchableView):
 
     def heading(self) -> list[Span]:
         """Show the source, rate, delay and dropped lines."""
-        found = [Span(self._whose(), Tone.STRONG), *self._pace()]
+        spans = [Span(self._whose(), Tone.STRONG), *self._pace()]
         line_filter = self.scroll.line_filter
         if self._unread:
-            found.append(Span(f"  without {first_of(self._unread)}", Tone.WARN))
+            spans.append(Span(f"  without {first_of(self._unread)}", Tone.WARN))
         if self.since != "all":
-            found.append(Span(f"  since {self.since}", Tone.NOTE))
+            spans.append(Span(f"  since {self.since}", Tone.NOTE))
         if line_filter.level:
-            found.append(Span(f"  {line_filter.level} and above", Tone.NOTE))
+            spans.append(Span(f"  {line_filter.level} and above", Tone.NOTE))
         if self._searched:
-            found += [Span("  /"), Span(self._searched, Tone.MATCH)]
+            spans += [Span("  /"), Span(self._searched, Tone.MATCH)]
         if line_filter.pattern:
-            found.append(Span(f" {plural(self.scroll.matches, 'line')}", Tone.DIM))
+            spans.append(Span(f" {plural(self.scroll.matches, 'line')}", Tone.DIM))
             only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with context"}
-            found.append(Span(only[line_filter.show], Tone.WARN))
-        return found
+            spans.append(Span(only[line_filter.show], Tone.WARN))
+        return spans
 
     def headline(self) -> list[Span]:
         """Show the heading immediately."""
@@ -192,14 +227,20 @@ class Logs(SearchableView):
     def memory(self) -> dict[str, Any]:
         """Keep the filter and the format."""
         scroll = self.scroll
-        return {"since": self.since, "searched": self._searched, "wrap": scroll.wrap,
-                "sieve": scroll.line_filter, "style": scroll.style_of}  # fmt: skip
+        return {
+            "since": self.since,
+            "searched": self._searched,
+            "wrap": scroll.wrap,
+            "sieve": scroll.line_filter,
+            "style": scroll.style_of,
+        }
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore filter and format; the lines are read again."""
         scroll = self.scroll
         self.since = memory.get("since", "all")
-        self._searched, scroll.wrap = memory.get("searched", ""), memory.get("wrap", False)
+        self._searched = memory.get("searched", "")
+        scroll.wrap = memory.get("wrap", False)
         self._tags = split_selectors(self._searched)[0].tags
         scroll.line_filter = memory.get("sieve", scroll.line_filter)
         scroll.style_of = memory.get("style", scroll.style_of)
@@ -209,7 +250,8 @@ class Logs(SearchableView):
     def search(self, text: str) -> None:
         """Highlight matches without scrolling; `tag=` selects the lines of runs."""
         selectors, others = split_selectors(text)
-        self._searched, pattern = text, pattern_of(others if selectors.tags else text)
+        pattern = pattern_of(others if selectors.tags else text)
+        self._searched = text
         if selectors.tags != self._tags:
             self._tags = selectors.tags
             self.read_again()
@@ -295,7 +337,7 @@ class Logs(SearchableView):
 
         def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
             return [
-                (line(_format_since(word)), lambda word=word: self._start(word))  # type: ignore[misc]
+                (line(_format_since(word)), partial(self._start, word))
                 for word in SINCE
                 if text in _format_since(word)
             ]

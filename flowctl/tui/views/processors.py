@@ -10,7 +10,8 @@ from flowctl.tui.core.listview import ListView
 class Processors(ListView):
     """A row for each processor."""
 
-    word, also = "processors", ()
+    word = "processors"
+    also = ()
     words = "Processors: desired and running concurrency, errors"
     key = "5"
     kind = "processor"

@@ -65,22 +65,39 @@ def _is_dead(target: Target) -> bool:
 
 CHANGES = (
     change(
-        "message.delete", "D", "delete: move the message to the trash", Danger.MODERATE,
-        Effect(command("queue rm", lambda target, _: [_queue(target), target.name]), _delete, "delete"),
-    ),
-    change(
-        "message.move", "M", "move the message to another queue", Danger.MODERATE,
+        "message.delete",
+        "D",
+        "delete: move the message to the trash",
+        Danger.MODERATE,
         Effect(
-            command("queue move", lambda target, goal: [_queue(target), goal, target.name]),
-            _move, "move", argument="to queue",
+            command("queue rm", lambda target, _: [_queue(target), target.name]), _delete, "delete"
         ),
     ),
     change(
-        "message.requeue", "Q", "retry: send the dead letter back to its socket", Danger.MILD,
-        Effect(command("queue retry", lambda target, _: [_queue(target), target.name]), _requeue, "requeue"),
+        "message.move",
+        "M",
+        "move the message to another queue",
+        Danger.MODERATE,
+        Effect(
+            command("queue move", lambda target, goal: [_queue(target), goal, target.name]),
+            _move,
+            "move",
+            argument="to queue",
+        ),
+    ),
+    change(
+        "message.requeue",
+        "Q",
+        "retry: send the dead letter back to its socket",
+        Danger.MILD,
+        Effect(
+            command("queue retry", lambda target, _: [_queue(target), target.name]),
+            _requeue,
+            "requeue",
+        ),
         _is_dead,
     ),
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True)
@@ -133,10 +150,18 @@ class Messages(ListView, AboutMessages):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.messages", ("m",), "messages waiting in the queue", Group.LOOK, "object",
-                   _QUEUES, handler=opens("peek"), when=_shows_queue),
+            Action(
+                "look.messages",
+                ("m",),
+                "messages waiting in the queue",
+                Group.LOOK,
+                "object",
+                _QUEUES,
+                handler=opens("peek"),
+                when=_shows_queue,
+            ),
             *CHANGES,
-        )  # fmt: skip
+        )
 
     def reader(self) -> Read:
         """Read the queue once: reading is expensive for the broker, so only `r` repeats it."""
@@ -156,26 +181,26 @@ class Messages(ListView, AboutMessages):
 
     def heading(self) -> list[Span]:
         """Show the queue and its number of messages."""
-        seen: Peeked | None = self.reading.value
-        if seen is None:
+        peeked: Peeked | None = self.reading.value
+        if peeked is None:
             return super().heading()
-        listed = len(seen.board.rows)
-        found = [Span(seen.queue, Tone.STRONG)]
+        listed = len(peeked.board.rows)
+        spans = [Span(peeked.queue, Tone.STRONG)]
         if not listed:
-            return [*found, Span("  no messages", Tone.DIM)]
-        found.append(Span(f"  {plural(seen.waits, 'message')}", Tone.NOTE))
-        if seen.waits > listed:
-            found.append(Span(f", the oldest {listed} of them", Tone.DIM))
+            return [*spans, Span("  no messages", Tone.DIM)]
+        spans.append(Span(f"  {plural(peeked.waits, 'message')}", Tone.NOTE))
+        if peeked.waits > listed:
+            spans.append(Span(f", the oldest {listed} of them", Tone.DIM))
         if self.grid.filter.text:
-            found += [Span("  /"), Span(self.grid.filter.text, Tone.MATCH)]
+            spans += [Span("  /"), Span(self.grid.filter.text, Tone.MATCH)]
         if self.grid.marks:
-            found += [Span("  "), Span(f" {len(self.grid.marks)} marked ", Tone.CHIP)]
-        return [*found, Span("  r refreshes", Tone.DIM)]
+            spans += [Span("  "), Span(f" {len(self.grid.marks)} marked ", Tone.CHIP)]
+        return [*spans, Span("  r refreshes", Tone.DIM)]
 
     def command(self) -> str:
         """Return the same as a command."""
-        seen: Peeked | None = self.reading.value
-        return line("flowctl", "queue", "peek", seen.queue) if seen else ""
+        peeked: Peeked | None = self.reading.value
+        return line("flowctl", "queue", "peek", peeked.queue) if peeked else ""
 
 
 class MessageView(TextView, AboutMessages):
@@ -230,18 +255,20 @@ class MessageView(TextView, AboutMessages):
 def peek(control: Control, about: Target) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
-    seen = queues.peek(control, QueueName(queue), limit=ROWS)
+    waiting = queues.peek(control, QueueName(queue), limit=ROWS)
     depth = backlog.depths(control, [queue]).get(queue)
-    table = in_order(messages(seen, control.clock.now()), _FIRST)
-    return Peeked(queue, board(table), max(len(seen), depth.total - depth.unacked if depth else 0))
+    table = in_order(messages(waiting, control.clock.now()), _FIRST)
+    return Peeked(
+        queue, board(table), max(len(waiting), depth.total - depth.unacked if depth else 0)
+    )
 
 
 def _queue_of(control: Control, about: Target) -> str:
     if about.kind == "queue":
         return about.name
     if about.kind == "failure":
-        word = address_of(about.network, about.name.partition(" ")[0])
-        return queues.find(control, word, dead=True)
+        address = address_of(about.network, about.name.partition(" ")[0])
+        return queues.find(control, address, dead=True)
     return queues.find(control, about.address)
 
 

@@ -47,7 +47,7 @@ class _Run(NamedTuple):
 
 
 class Timeline(Grid):
-    """The calls of a run with their bars, and in the remaining rows the page of the selected one."""
+    """The calls of a run with their bars; the remaining rows show the page of the selected one."""
 
     preview: Sequence[Line] = ()
 
@@ -80,9 +80,16 @@ class Trace(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.trace", ("t",), "timeline of the run", Group.LOOK, "object",
-                   frozenset({"call", "run", "message"}), handler=opens("trace")),
-        )  # fmt: skip
+            Action(
+                "look.trace",
+                ("t",),
+                "timeline of the run",
+                Group.LOOK,
+                "object",
+                frozenset({"call", "run", "message"}),
+                handler=opens("trace"),
+            ),
+        )
 
     grid: Timeline
     _selected = ""
@@ -100,16 +107,16 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            found = without_relays(waits.with_held(control, calls.trace(control, about.name)))
-            table = waterfall(found, width - 4, control.clock.now())
+            run_calls = without_relays(waits.with_held(control, calls.trace(control, about.name)))
+            table = waterfall(run_calls, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
-            candidates = [call for call in found if call.id == (selected or about.name)]
-            candidates += own_failures(found)
-            call = next(iter(candidates), found[0])
+            candidates = [call for call in run_calls if call.id == (selected or about.name)]
+            candidates += own_failures(run_calls)
+            call = next(iter(candidates), run_calls[0])
             page = []
             with suppress(Denied, NotFound):
                 page = call_lines(queued.records(control, calls.find(control, call.id)))
-            return _Run(board(table), summarize_run(found), call.id, page)
+            return _Run(board(table), summarize_run(run_calls), call.id, page)
 
         return read
 
@@ -138,16 +145,16 @@ class Trace(ListView):
         if not self.reading.value:
             return super().heading()
         run: RunRow = self.reading.value.totals
-        found = [Span(f"run {run.id[:12]}", Tone.STRONG), Span(f"  {plural(run.calls, 'call')}")]
+        spans = [Span(f"run {run.id[:12]}", Tone.STRONG), Span(f"  {plural(run.calls, 'call')}")]
         if run.failed:
-            found.append(Span(f"  {run.failed:,} failed", Tone.BAD))
+            spans.append(Span(f"  {run.failed:,} failed", Tone.BAD))
         if run.running:
-            found.append(Span(f"  {run.running:,} running", Tone.WARN))
+            spans.append(Span(f"  {run.running:,} running", Tone.WARN))
         if run.partial:
-            found.append(Span("  partial", Tone.WARN))
+            spans.append(Span("  partial", Tone.WARN))
         if run.seconds is not None:
-            found.append(Span(f"  {duration(run.seconds)}", Tone.NOTE))
-        return [*found, *KEY, *self._filter_spans()]
+            spans.append(Span(f"  {duration(run.seconds)}", Tone.NOTE))
+        return [*spans, *KEY, *self._filter_spans()]
 
     def _filter_spans(self) -> list[Span]:
         text = self.grid.filter.text
@@ -172,13 +179,13 @@ class FoundRuns(ListView):
         return shlex.split(self.place.about.name) if self.place.about else []
 
     def reader(self) -> Read:
-        """Search; only the first read searches the queues, which disturbs the consumers of RabbitMQ."""
+        """Search; only the first read searches queues, which disturbs RabbitMQ's consumers."""
         terms = self._terms
         reads = list[list[Match]]()
 
         def read(control: Control) -> Board:
-            found = tags.matches(control, selector(terms), search.ROWS + 1, in_queues=not reads)
-            reads[:] = [found or next(iter(reads), [])]
+            matches = tags.matches(control, selector(terms), search.ROWS + 1, in_queues=not reads)
+            reads[:] = [matches or next(iter(reads), [])]
             runs = [search.describe(control, match) for match in reads[0]]
             return board(found_runs(runs, search.ROWS, control.clock.now()))
 
@@ -199,7 +206,8 @@ class FoundRuns(ListView):
 class Runs(ListView):
     """A row for each run, newest first."""
 
-    word, also = "runs", ("traces",)
+    word = "runs"
+    also = ("traces",)
     words = "Recent runs: calls, failures and duration"
     kind = "run"
     takes_selectors = True

@@ -67,8 +67,8 @@ def _range(argument: str) -> tuple[str, str]:
 
 
 def _backfill(control: Control, target: Target, argument: str) -> str:
-    done = backfills.request(control, target.address, *_range(argument))
-    return "; ".join(filter(None, (done.sentence, done.warning)))
+    backfill = backfills.request(control, target.address, *_range(argument))
+    return "; ".join(filter(None, (backfill.sentence, backfill.warning)))
 
 
 def _backfill_arguments(target: Target, argument: str) -> list[str]:
@@ -83,7 +83,8 @@ def _is_paused(target: Target) -> bool:
 class Schedules(ListView):
     """A row for each schedule."""
 
-    word, also = "schedules", ("cron",)
+    word = "schedules"
+    also = ("cron",)
     none = "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one"
     words = "Schedules: next and last call, input, state"
     kind = "schedule"
@@ -94,7 +95,8 @@ class Schedules(ListView):
         return (
             change(
                 "schedule.pause", "P", "pause the schedule", Danger.MILD,
-                Effect(command("schedule pause"), _pause, "pause"), lambda target: not _is_paused(target),
+                Effect(command("schedule pause"), _pause, "pause"),
+                lambda target: not _is_paused(target),
             ),
             change(
                 "schedule.resume", "P", "resume the schedule", Danger.MILD,

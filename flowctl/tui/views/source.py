@@ -53,9 +53,10 @@ class SourceReading:
 
 
 class SourceView(Browser):
-    """The repository is fetched once, in a separate thread, so that a slow one delays nothing else."""
+    """The repository is fetched once, in a separate thread, so a slow one delays nothing else."""
 
-    word, also = "source", ("commits",)
+    word = "source"
+    also = ("commits",)
     words = "Commits and tags of a git source, their code, and which one runs"
     needs = True
     period = 2.0
@@ -93,12 +94,16 @@ class SourceView(Browser):
 
         def read(control: Control) -> SourceReading:
             nonlocal last
-            found = processors.find(control, processor_of(SocketName(about.address)))
-            source = found.spec.source
+            processor = processors.find(control, processor_of(SocketName(about.address)))
+            source = processor.spec.source
             if source.kind is not SourceKind.GIT:
-                raise InvalidInput(f"the code of {found.name} is not in a git repository")
-            running = commits.running_commits(fleet.workers(control, found.network, found.name))
-            new = SourceReading(Target("processor", found.name, found.network), source, running)
+                raise InvalidInput(f"the code of {processor.name} is not in a git repository")
+            running = commits.running_commits(
+                fleet.workers(control, processor.network, processor.name)
+            )
+            new = SourceReading(
+                Target("processor", processor.name, processor.network), source, running
+            )
             if history and commit:
                 known = (
                     last if last and (last.commit, last.current) == (commit, new.current) else None
@@ -129,35 +134,36 @@ class SourceView(Browser):
     def _fetch(self, source: Source, running: set[str]) -> None:
         begun = self._fetched
 
-        def use(history: GitHistory | None, found: Sequence[Commit], notice: Line) -> None:
+        def use(history: GitHistory | None, listed: Sequence[Commit], notice: Line) -> None:
             if self._fetched is not begun:
                 return
-            seen = self._seen
+            reading = self._seen
             is_first = not self._commits
             self._history = history
             self._notice = notice
-            self._commits = {commit.id: commit for commit in found}
-            if is_first and seen and seen.current in self._commits:
-                self.grid.remembered = self.grid.remembered or seen.current
+            self._commits = {commit.id: commit for commit in listed}
+            if is_first and reading and reading.current in self._commits:
+                self.grid.remembered = self.grid.remembered or reading.current
             self.display_reading()
             self.read_again()
 
         def fetch(control: Control) -> None:
             history = GitHistory(control, source, running)
-            found = history.commits()
+            listed = history.commits()
             self.call_later(
-                use, history, found, line("" if found else "The repository has no commits.")
+                use, history, listed, line("" if listed else "The repository has no commits.")
             )
 
         def on_error(error: FlowError) -> None:
-            words = sentence(error).replace(source.url, redact(source.url))
-            self.call_later(use, None, (), line((printable(words), Tone.BAD), "  r tries again."))
+            reason = sentence(error).replace(source.url, redact(source.url))
+            self.call_later(use, None, (), line((printable(reason), Tone.BAD), "  r tries again."))
 
         self.main_screen.threads.submit(fetch, on_error)
 
     def do_refresh(self) -> None:
         """Fetch the repository again, too."""
-        self._fetched, self._notice = None, line(("reading the repository…", Tone.DIM))
+        self._fetched = None
+        self._notice = line(("reading the repository…", Tone.DIM))
         super().do_refresh()
 
     def selection_changed(self) -> None:
@@ -165,24 +171,22 @@ class SourceView(Browser):
         self.read_again()
 
     def _summary(self, width: int, _height: int) -> list[Line]:
-        if (seen := self._seen) is None:
+        if (reading := self._seen) is None:
             return []
         about = [EMPTY, *commits.commit_lines(self._commit)] if self._commit else []
-        url = line(("source   ", Tone.DIM), printable(redact(seen.source.url)))
-        found = [url, *commits.running_lines(seen.source, seen.running), *about]
-        return [piece for row in found for piece in wrap_words(row, width)]
+        url = line(("source   ", Tone.DIM), printable(redact(reading.source.url)))
+        lines = [url, *commits.running_lines(reading.source, reading.running), *about]
+        return [piece for row in lines for piece in wrap_words(row, width)]
 
     def _text(self, width: int, which: str) -> Sequence[Line]:
-        seen = self._seen
-        if seen is None or self._commit is None:
-            return wrap_words(self._notice, width) if seen else ()
-        if seen.commit != self._commit.id:
+        reading = self._seen
+        if reading is None or self._commit is None:
+            return wrap_words(self._notice, width) if reading else ()
+        if reading.commit != self._commit.id:
             return ()
-        return (
-            seen.code
-            if which == "code"
-            else seen.changes or [line(("The same code as runs now.", Tone.DIM))]
-        )
+        if which == "code":
+            return reading.code
+        return reading.changes or [line(("The same code as runs now.", Tone.DIM))]
 
     def do_enter(self) -> None:
         """Offer to run the selected commit."""
@@ -196,13 +200,17 @@ class SourceView(Browser):
         Raises:
             Refused: no commit is selected, or its code was not read yet.
         """
-        seen = self._seen
+        reading = self._seen
         commit = self._commit
-        if seen is None or commit is None or seen.commit != commit.id:
+        if reading is None or commit is None or reading.commit != commit.id:
             raise Refused("no commit was read yet")
         names = (*commit.tags, *commit.branches)
-        ref = seen.source.ref if seen.source.ref in names else next(iter(names), commit.id)
-        return seen.processor, replace(seen.source, ref=ref, commit=commit.id), seen.changes
+        ref = reading.source.ref if reading.source.ref in names else next(iter(names), commit.id)
+        return (
+            reading.processor,
+            replace(reading.source, ref=ref, commit=commit.id),
+            reading.changes,
+        )
 
 
 def _texts(history: GitHistory, current: str, commit: str) -> tuple[list[Line], list[Line]]:

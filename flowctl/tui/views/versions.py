@@ -35,11 +35,16 @@ class Versions(ListView):
         """Return its actions."""
         return tuple(
             Action(
-                f"{view}.versions", ("v",), "versions: compare and restore", Group.LOOK, view,
-                frozenset({kind}), handler=opens("versions"),
+                f"{view}.versions",
+                ("v",),
+                "versions: compare and restore",
+                Group.LOOK,
+                view,
+                frozenset({kind}),
+                handler=opens("versions"),
             )
             for view, kind in (("networks", "network"), ("processors", "processor"))
-        )  # fmt: skip
+        )
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -73,7 +78,8 @@ def _is_active(target: Target) -> bool:
 class Rollouts(ListView):
     """A row for each rollout, newest first."""
 
-    word, also = "rollouts", ("canaries",)
+    word = "rollouts"
+    also = ("canaries",)
     words = "Rollouts of canaries: both versions, and the verdict"
     none = "no rollouts; `flowctl apply --canary 10%` begins one"
     kind = "rollout"
@@ -82,10 +88,16 @@ class Rollouts(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            _decision("promote", "P", "promote: the new version gets all runs", RolloutState.PROMOTED),
+            _decision(
+                "promote", "P", "promote: the new version gets all runs", RolloutState.PROMOTED
+            ),
             _decision("abort", "K", "abort: the old version gets all runs", RolloutState.WITHDRAWN),
             change(
-                "rollout.retry", "Q", "retry the calls that failed on the withdrawn version", Danger.MODERATE,
-                Effect(command("errors retry --ran-by"), _retry, "retry"), _is_withdrawn,
+                "rollout.retry",
+                "Q",
+                "retry the calls that failed on the withdrawn version",
+                Danger.MODERATE,
+                Effect(command("errors retry --ran-by"), _retry, "retry"),
+                _is_withdrawn,
             ),
-        )  # fmt: skip
+        )

@@ -27,11 +27,11 @@ class Workers(ListView):
         about = self.place.about
 
         def read(control: Control) -> Board:
-            found = board(page(control, kind, which))
-            if found.rows or about is None or about.kind != "processor":
-                return found
+            listed = board(page(control, kind, which))
+            if listed.rows or about is None or about.kind != "processor":
+                return listed
             standing = health.check_desired(processors.find(control, about.address))
-            return replace(found, footer=standing.sentence)
+            return replace(listed, footer=standing.sentence)
 
         return read
 

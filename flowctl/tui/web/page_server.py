@@ -1,7 +1,8 @@
 """Common part of both servers of the cockpit for browsers: the pages, and a check of each request.
 
-The only module that uses private parts of textual-serve: it has no public way to add a middleware, or to give
-each window its own environment. `tests/tui/test_tui_textual_internals.py` fails if a release changes them.
+The only module that uses private parts of textual-serve: it has no public way to add a middleware,
+or to give each window its own environment. `tests/tui/test_tui_textual_internals.py` fails if a
+release changes them.
 """
 
 from __future__ import annotations
@@ -25,7 +26,10 @@ _POLICY = (
 )
 """The Content-Security-Policy: pages neither load from nor send to other servers."""
 _PAGE = Path(__file__).parent / "page"
-"""Replaces the page of textual-serve, which loads a font from Google and accepts keys only after a click."""
+"""Replaces the page of textual-serve.
+
+That one loads a font from Google, and accepts keys only after a click.
+"""
 _STOP_TIMEOUT = 5.0
 """Seconds that a cockpit has to end."""
 
@@ -48,9 +52,12 @@ class CockpitProcess(AppService):
     ) -> asyncio.subprocess.Process:
         pipe = asyncio.subprocess.PIPE
         self._process = process = await asyncio.create_subprocess_exec(
-            *self._words, stdin=pipe, stdout=pipe, stderr=pipe,
+            *self._words,
+            stdin=pipe,
+            stdout=pipe,
+            stderr=pipe,
             env=self._build_environment(width, height),
-        )  # fmt: skip
+        )
         self._stdin = process.stdin
         return process
 

@@ -1,7 +1,7 @@
 """The cockpit for colleagues in a browser, each with the rights of an API token or of an account.
 
-Each window runs a cockpit as a separate process, which gets the token or the URLs of the account in its
-environment. If a token expires, or a token or an account is deleted, its windows are closed.
+Each window runs a cockpit as a separate process, which gets the token or the URLs of the account in
+its environment. If a token expires, or a token or an account is deleted, its windows are closed.
 """
 
 from __future__ import annotations
@@ -89,8 +89,10 @@ def _password_login(control: Control, name: str, password: str) -> Login:
         account = check()
         context = accounts.context_of(control, account, password)
         settings = replace(control.settings, state=context.state, broker=context.broker)
-        with open_control(settings, name="flowctl ui", connect_timeout=_LOGIN_TIMEOUT) as own:
-            check_servers(own)
+        with open_control(
+            settings, name="flowctl ui", connect_timeout=_LOGIN_TIMEOUT
+        ) as user_control:
+            check_servers(user_control)
     except (Denied, NotFound) as error:
         raise Denied("wrong name or password") from error
     if account.role in DAEMONS:
@@ -153,9 +155,13 @@ class SharedServer(PageServer):
         login.was_opened = True
         login.windows.add(window)
         cockpit = CockpitProcess(
-            words, login.environment, write_bytes=window.send_bytes, write_str=window.send_str,
-            close=window.close, download_manager=self.download_manager,
-        )  # fmt: skip
+            words,
+            login.environment,
+            write_bytes=window.send_bytes,
+            write_str=window.send_str,
+            close=window.close,
+            download_manager=self.download_manager,
+        )
         try:
             await window.prepare(request)
             width, height = (
@@ -187,11 +193,11 @@ class SharedServer(PageServer):
                 del self._logins[name]
         session = secrets.token_urlsafe(32)
         self._logins[session] = login
-        found = web.HTTPSeeOther("/")
-        found.set_cookie(
+        redirect = web.HTTPSeeOther("/")
+        redirect.set_cookie(
             _COOKIE, session, httponly=True, samesite="Strict", secure=self._is_encrypted
         )
-        raise found
+        raise redirect
 
     def _authenticate(self, given: Mapping[str, str]) -> Login:
         if name := given.get("name", ""):
@@ -220,7 +226,10 @@ class SharedServer(PageServer):
         return True
 
     async def _watch_logins(self, _app: web.Application) -> AsyncIterator[None]:
-        """Check the logins with open windows while the server runs; others are checked with each request."""
+        """Check the logins with open windows while the server runs.
+
+        Others are checked with each request.
+        """
 
         async def watch() -> None:
             while True:

@@ -1,8 +1,8 @@
 """The cockpit in one browser of this machine.
 
-The link contains a token that is valid for one request and becomes a cookie that no script can read.
-Requests without either, under another name of this machine, or from another page are refused. The page
-loads nothing from elsewhere, which its Content-Security-Policy enforces.
+The link contains a token that is valid for one request and becomes a cookie that no script can
+read. Requests without either, under another name of this machine, or from another page are refused.
+The page loads nothing from elsewhere, which its Content-Security-Policy enforces.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ class Guard:
         if self._used or not hmac.compare_digest(given.encode(), self.token.encode()):
             raise web.HTTPForbidden(text=_FAILED)
         self._used = True
-        found = web.HTTPSeeOther("/")
-        found.set_cookie(self._cookie, self._secret, httponly=True, samesite="Strict")
-        raise found
+        redirect = web.HTTPSeeOther("/")
+        redirect.set_cookie(self._cookie, self._secret, httponly=True, samesite="Strict")
+        raise redirect
 
 
 class BrowserServer(PageServer):

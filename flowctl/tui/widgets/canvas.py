@@ -66,7 +66,7 @@ class Canvas(Widget, inherit_bindings=False):
             self.refresh(*dirty)
 
     def show_at(self, x: int, y: int, lines: Sequence[Line]) -> None:
-        """Show lines at a position over other widgets, in the size that they need; hide it without lines."""
+        """Show lines at a position over other widgets, in the size they need; hide it if none."""
         self.display = bool(lines)
         if lines:
             width = max(cell_len(line.text) for line in lines)
@@ -80,10 +80,10 @@ class Canvas(Widget, inherit_bindings=False):
 
     def render_line(self, y: int) -> Strip:
         """Return a line in the format of Textual."""
-        found = self.lines[y] if y < len(self.lines) else EMPTY
+        shown = self.lines[y] if y < len(self.lines) else EMPTY
         painter = self.painter
         return strip(
-            found, self.size.width, painter.color_theme, self.over, ascii_only=painter.ascii
+            shown, self.size.width, painter.color_theme, self.over, ascii_only=painter.ascii
         )
 
 
@@ -109,7 +109,7 @@ class Scrollable(Canvas):
 
     @property
     def extent(self) -> tuple[int, int]:
-        """The first visible line and the number of all lines, for a scroll bar; zeros without one."""
+        """The first visible line and the number of lines, for a scroll bar; zeros without one."""
         return 0, 0
 
     def move(self, step: int) -> None:

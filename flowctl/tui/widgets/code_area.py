@@ -1,4 +1,4 @@
-"""Textual's text area, with Python's indentation and highlighting, which sends only changed cells."""
+"""Textual's text area with Python's indentation and highlighting; it sends only changed cells."""
 
 from __future__ import annotations
 
@@ -30,10 +30,14 @@ _ACTIONS = {binding.key: binding.action for binding in Binding.make_bindings(Tex
 
 
 class CodeArea(TextArea, can_focus=False):
-    """A text to edit. It gets its keys from `press`: with the focus, they could overtake earlier ones."""
+    """A text to edit.
+
+    It gets its keys from `press`: with the focus, they could overtake earlier ones.
+    """
 
     DEFAULT_CSS = """
-    CodeArea, CodeArea:focus { border: none; padding: 0; scrollbar-size: 0 0; background: $background; }
+    CodeArea, CodeArea:focus { border: none; padding: 0; scrollbar-size: 0 0; \
+background: $background; }
     """
     _is_due = False
     """Whether a comparison with the painted lines is pending."""
@@ -53,10 +57,15 @@ class CodeArea(TextArea, can_focus=False):
         tones = cast("Painter", self.app).color_theme.styles
         self.register_theme(
             TextAreaTheme(
-                "flowctl", base_style=Style(), gutter_style=tones[Tone.DIM], cursor_style=tones[Tone.MATCH],
-                cursor_line_style=Style(), cursor_line_gutter_style=tones[Tone.HEAD], selection_style=Style(reverse=True),
+                "flowctl",
+                base_style=Style(),
+                gutter_style=tones[Tone.DIM],
+                cursor_style=tones[Tone.MATCH],
+                cursor_line_style=Style(),
+                cursor_line_gutter_style=tones[Tone.HEAD],
+                selection_style=Style(reverse=True),
             )
-        )  # fmt: skip
+        )
         self.theme = "flowctl"
 
     def on_click(self, event: events.Click) -> None:
@@ -69,13 +78,13 @@ class CodeArea(TextArea, can_focus=False):
         painter = cast("Painter", self.app)
         if self._toned[0] != rows:
             self._toned = [*rows], highlight(rows) if self._is_python else [*map(line, rows)]
-        found = Text(end="", no_wrap=True)
+        styled = Text(end="", no_wrap=True)
         for text, tone in self._toned[1][line_index].spans:
             shown = "".join(char if char.isprintable() or char == "\t" else "·" for char in text)
-            found.append(
+            styled.append(
                 to_ascii(shown) if painter.ascii else shown, painter.color_theme.style(tone)
             )
-        return found
+        return styled
 
     def refresh(self, *regions: Region, repaint: bool = True, **how: Any) -> Self:
         """Repaint only the cells that differ; Textual sends all lines for each key."""
@@ -120,7 +129,10 @@ class CodeArea(TextArea, can_focus=False):
         self.replace(text, *self.selection, maintain_selection_offset=False)
 
     def _break(self, before: str) -> None:
-        """Begin a new line, indented like this one: further after a colon, less after `return` and the like."""
+        """Begin a new line, indented like this one.
+
+        It is indented further after a colon, and less after `return` and the like.
+        """
         (first, _), (last, column) = sorted(self.selection)
         after = self.document[last][column:]
         indent = before[: len(before) - len(before.lstrip())]

@@ -76,7 +76,7 @@ class CodePanel(Panel):
             "ctrl+s": ("save", CodePanel.save),
             "escape": ("back", CodePanel._go_back),
             "ctrl+z": ("undo", lambda panel: panel.area.undo()),
-            **{key: (words, act) for key, words, act in page.keys},
+            **{key: (label, act) for key, label, act in page.keys},
         }
         if page.remark:
             self._go(page.remark.line)
@@ -86,8 +86,8 @@ class CodePanel(Panel):
             self.area.selection = Selection(*map(self._location, ends))
 
     def _location(self, index: int) -> tuple[int, int]:
-        *above, own = self.page.text[:index].split("\n")
-        return len(above), len(own)
+        *above, last_line = self.page.text[:index].split("\n")
+        return len(above), len(last_line)
 
     @property
     def text(self) -> str:
@@ -117,8 +117,8 @@ class CodePanel(Panel):
         note = list[Line]()
         if remark:
             where = f"line {remark.line}: " if remark.line else ""
-            words = line((printable(f"{where}{remark.text}"), remark.tone))
-            note = [line(" ", *row.spans) for row in wrap_words(words, width - 2)[:_NOTE_LINES]]
+            message = line((printable(f"{where}{remark.text}"), remark.tone))
+            note = [line(" ", *row.spans) for row in wrap_words(message, width - 2)[:_NOTE_LINES]]
         room = max(3, height - 1 - len(note))
         self.styles.width = width
         self.styles.height = height
@@ -131,9 +131,9 @@ class CodePanel(Panel):
         self.paint([*note, *frame, line(" ", *self._hints(), over="bar")])
 
     def _hints(self) -> Iterator[Span]:
-        for key, (words, _) in self._keys.items():
+        for key, (label, _) in self._keys.items():
             yield Span("Esc" if key == "escape" else key.title().replace("+", "-"), Tone.KEY)
-            yield Span(f" {words}  ", Tone.DIM)
+            yield Span(f" {label}  ", Tone.DIM)
 
     def on_click(self, event: events.Click) -> None:
         """Press the key whose hint was clicked."""
@@ -141,10 +141,10 @@ class CodePanel(Panel):
         event.prevent_default()
         hints = [*self._hints()]
         x = event.x - 1
-        for key, name, words in zip(self._keys, hints[::2], hints[1::2], strict=True):
-            if event.y == self.size.height - 1 and 0 <= x < len(name.text + words.text):
+        for key, name, label in zip(self._keys, hints[::2], hints[1::2], strict=True):
+            if event.y == self.size.height - 1 and 0 <= x < len(name.text + label.text):
                 self.key(key, None)
-            x -= len(name.text + words.text)
+            x -= len(name.text + label.text)
 
     def show(self, remark: Remark) -> None:
         """Show a note, and put the cursor on its line."""
@@ -176,8 +176,9 @@ class CodePanel(Panel):
             self._discard()
         elif was_leaving and key in ("escape", "enter", "n"):
             pass
-        elif own := self._keys.get(key):
-            own[1](self)
+        elif binding := self._keys.get(key):
+            _, act = binding
+            act(self)
         else:
             self.area.press(key, character)
         if self.open:

@@ -20,7 +20,7 @@ from flowctl.render.basics.listing import (
     follow,
     order_by,
     widths,
-)  # fmt: skip
+)
 from flowctl.render.basics.text_width import pad
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
@@ -103,12 +103,12 @@ class Grid(Scrollable):
         self.top = max(0, min(self.top, self.at, len(self.rows) - self.page))
         self.top = max(self.top, self.at - self.page + 1)
         if self.size.width:
-            seen = self.rows[self.top : self.top + self.page]
-            self._widths = widths(self.board, seen, self._widths)
+            visible = self.rows[self.top : self.top + self.page]
+            self._widths = widths(self.board, visible, self._widths)
             room = self.size.width - 1
             slots = fit(self.board, self._widths, room, wide=self.wide, shown=self.rows)
             self._slots = slots
-            rows = [self._line(row, slots) for row in seen] or self._empty_lines()
+            rows = [self._line(row, slots) for row in visible] or self._empty_lines()
             self.paint([self._titles(slots), *rows])
         self.post_message(self.Moved())
 
@@ -134,9 +134,14 @@ class Grid(Scrollable):
             keys = [self.board.columns[slot.index].key for slot in slots]
             if chip[0] in keys:
                 at = keys.index(chip[0])
-                cells[at], tones[at] = chip[1], Tone.CHIP
+                cells[at] = chip[1]
+                tones[at] = Tone.CHIP
         marked = row.key in self.marks
-        over = "cursor" if row is self.row else "marked" if marked else "stale" * self.stale
+        over = "stale" if self.stale else ""
+        if row is self.row:
+            over = "cursor"
+        elif marked:
+            over = "marked"
         mark = Span("*" if marked else " ", Tone.WARN)
         return Line((mark, *_place_cells(slots, cells, tones)), over)
 
@@ -172,7 +177,7 @@ class Grid(Scrollable):
         self.draw()
 
     def selected_rows(self) -> list[Row]:
-        """Return the selection: the visible marked rows, or the one under the cursor if none is marked.
+        """Return the selection: the visible marked rows, or without marks that under the cursor.
 
         It is empty if the filter hides all marked rows, because the cursor is then on another one.
         """
@@ -191,7 +196,10 @@ class Grid(Scrollable):
         self.draw()
 
     def on_click(self, event: events.Click) -> None:
-        """Select the clicked row; open it after a double click. A click on a title sorts, another reverses the order."""
+        """Select the clicked row; open it after a double click.
+
+        A click on a title sorts, and another reverses the order.
+        """
         if not event.y:
             self.sort_at(event.x - 1)
         elif self.top + event.y - 1 < len(self.rows):

@@ -1,4 +1,4 @@
-"""A widget for long texts, with search and line wrapping; it keeps its position when the text changes."""
+"""A widget for long texts, with search and wrapping; a changed text keeps its position."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class Pager(Scrollable):
             self.find(1)
 
     def find(self, step: int) -> bool:
-        """Go to the next (-1: previous) matching line, wrapping around; return whether there is one."""
+        """Go to the next (-1: previous) matching line, wrapping around.
+
+        Return whether there is one.
+        """
         count = len(self.shown)
         for distance in range(1, count + 1):
             at = (self.top + distance * step) % count
@@ -78,9 +81,9 @@ class Pager(Scrollable):
         """Paint the visible lines."""
         if self.source:  # before the first text, the position to return to is kept
             self.top = max(0, min(self.top, len(self.shown) - self.page))
-        seen = self.shown[self.top : self.top + self.page]
+        visible = self.shown[self.top : self.top + self.page]
         width = self.size.width
-        self.paint([cut_off(self._prepare(line), width) if width else line for line in seen])
+        self.paint([cut_off(self._prepare(line), width) if width else line for line in visible])
         self.post_message(self.Moved())
 
     def _prepare(self, line: Line) -> Line:
@@ -109,7 +112,7 @@ class Pager(Scrollable):
 
 
 def pattern_of(text: str) -> re.Pattern[str] | None:
-    """Compile a search text: a regular expression, case-sensitive if it contains a capital letter."""
+    """Compile a search text: a regular expression, case-sensitive if it contains a capital."""
     if not text:
         return None
     flags = re.IGNORECASE if text == text.lower() else re.NOFLAG
@@ -121,7 +124,7 @@ def pattern_of(text: str) -> re.Pattern[str] | None:
 
 def highlight_matches(line: Line, pattern: re.Pattern[str]) -> Line:
     """Return a line with highlighted matches."""
-    inside = {x for found in pattern.finditer(line.text) for x in range(found.start(), found.end())}
+    inside = {x for match in pattern.finditer(line.text) for x in range(match.start(), match.end())}
     if not inside:
         return line
     chars = [(char, tone) for text, tone in line.spans for char in text]

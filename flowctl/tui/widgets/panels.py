@@ -1,4 +1,4 @@
-"""Boxes over the view: confirmations, help, lists to choose from, messages. One is open at a time."""
+"""Boxes over the view: confirmations, help, lists to choose from, messages; one at a time."""
 
 from __future__ import annotations
 
@@ -38,10 +38,23 @@ class Panel(Canvas):
         """Handle a key; the keys that scroll are the same in all panels."""
         page = max(1, self.size.height - 3)
         steps = {
-            "j": 1, "down": 1, "pagedown": page, "space": page, "ctrl+f": page,
-            "k": -1, "up": -1, "pageup": -page, ")": page // 2, "ctrl+d": page // 2,
-            "(": -page // 2, "ctrl+u": -page // 2, "G": _FAR, "end": _FAR, "g": -_FAR, "home": -_FAR,
-        }  # fmt: skip
+            "j": 1,
+            "down": 1,
+            "pagedown": page,
+            "space": page,
+            "ctrl+f": page,
+            "k": -1,
+            "up": -1,
+            "pageup": -page,
+            ")": page // 2,
+            "ctrl+d": page // 2,
+            "(": -page // 2,
+            "ctrl+u": -page // 2,
+            "G": _FAR,
+            "end": _FAR,
+            "g": -_FAR,
+            "home": -_FAR,
+        }
         if key in steps or character in steps:
             self.top += steps.get(key, steps.get(character or "", 0))
             self.draw()
@@ -102,9 +115,9 @@ class Panel(Canvas):
     def _paint_box(self, lines: Sequence[Line], width: int, height: int) -> None:
         room = height - 2
         self.top = max(0, min(self.top, len(lines) - room))
-        seen = lines[self.top : self.top + room]
+        visible = lines[self.top : self.top + room]
         more = " ↓ more" if self.top + room < len(lines) else ""
-        fresh = box(seen, width, height, [Span(self.title)], focused=True)
+        fresh = box(visible, width, height, [Span(self.title)], focused=True)
         fresh = with_scroll_bar(fresh, self.top, room, len(lines))
         foot = f" {self.foot}{more} "[: width - 3] if self.foot or more else ""
         rest = "─" * (width - 3 - len(foot))
@@ -126,8 +139,9 @@ def key_in(foot: str, x: int) -> tuple[str, str | None]:
     for piece in foot.split("   "):
         if start <= x < start + len(piece):
             word = piece.split()[0].strip(",:")
-            named = _NAMED.get(word)
-            return (named, None) if named else (word, word) if len(word) == 1 else ("", None)
+            if named := _NAMED.get(word):
+                return named, None
+            return (word, word) if len(word) == 1 else ("", None)
         start += len(piece) + 3
     return "", None
 
@@ -140,9 +154,14 @@ class Dialog(Panel):
     """Asks for confirmation of a change: with `y`, or by typing a name."""
 
     def __init__(
-        self, lines: Sequence[Line], yes: Callable[[], None], name: str, title: str,
-        commands: Sequence[str], copy: Callable[[str], None],
-    ) -> None:  # fmt: skip
+        self,
+        lines: Sequence[Line],
+        yes: Callable[[], None],
+        name: str,
+        title: str,
+        commands: Sequence[str],
+        copy: Callable[[str], None],
+    ) -> None:
         super().__init__()
         self._lines = lines
         self._yes = yes
@@ -159,19 +178,19 @@ class Dialog(Panel):
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the question and the typed text."""
-        found = [row for prompt in self._lines for row in wrap_words(prompt, width)]
+        lines = [row for prompt in self._lines for row in wrap_words(prompt, width)]
         if self._commands:
             first, *others = self._commands
             more = f"  (and {len(others)} more)" if others else ""
             command_line = line(("$ ", Tone.DIM), (f"{first}{more}", Tone.NOTE))
-            found += [line(""), *wrap_words(command_line, width)]
+            lines += [line(""), *wrap_words(command_line, width)]
         if self._required_text:
             typed = (self.typed.text, Tone.STRONG)
             prompt = f"type {self._required_text} to confirm: "
-            found += [line(""), line(prompt, typed, (" ", Tone.MATCH))]
+            lines += [line(""), line(prompt, typed, (" ", Tone.MATCH))]
         if self._missed:
-            found.append(line(("the name does not match: nothing was done", Tone.WARN)))
-        return found
+            lines.append(line(("the name does not match: nothing was done", Tone.WARN)))
+        return lines
 
     def key(self, key: str, character: str | None) -> None:
         """Handle the answer; Enter alone means no."""
@@ -224,9 +243,13 @@ class TextSheet(Panel):
     """Text to read, such as help or messages; `/` shows only matching lines."""
 
     def __init__(
-        self, title: str, lines: Sequence[Line], foot: str = "/ search   Esc close",
-        *, end: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        title: str,
+        lines: Sequence[Line],
+        foot: str = "/ search   Esc close",
+        *,
+        end: bool = False,
+    ) -> None:
         super().__init__()
         self.title = title
         self.foot = foot
@@ -243,9 +266,9 @@ class TextSheet(Panel):
         if self.search is None:
             return self._lines
         needle = self.search.text.lower()
-        found = [row for row in self._lines if needle in row.text.lower()]
+        matching = [row for row in self._lines if needle in row.text.lower()]
         head = line(("/", Tone.HEAD), self.search.text, (" ", Tone.MATCH))
-        return [head, *(found or [line(("no match", Tone.DIM))])]
+        return [head, *(matching or [line(("no match", Tone.DIM))])]
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key: it edits the search text, or scrolls."""
@@ -286,13 +309,13 @@ class Chooser(Panel):
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the typed text and the matching options."""
-        found = self._options(self.typed.text)
-        self._chosen = max(0, min(self._chosen, len(found) - 1))
+        matching = self._options(self.typed.text)
+        self._chosen = max(0, min(self._chosen, len(matching) - 1))
         room = max(1, min(self.app.size.height - 6, self.most))
-        first = self._first = max(0, min(self._chosen - room // 2, len(found) - room))
+        first = self._first = max(0, min(self._chosen - room // 2, len(matching) - room))
         shown = [
             Line(option.spans, "cursor" if n == self._chosen else "")
-            for n, (option, _) in enumerate(found)
+            for n, (option, _) in enumerate(matching)
         ][first : first + room]
         blank = [line("")] * (room - len(shown))
         wide = line(" " * (width - 2)) if shown else line(("no match", Tone.DIM))
@@ -315,10 +338,10 @@ class Chooser(Panel):
         elif key == "escape":
             self.close()
         elif key == "enter":
-            found = self._options(self.typed.text)
+            matching = self._options(self.typed.text)
             self.close()
-            if found:
-                found[self._chosen][1]()
+            if matching:
+                matching[self._chosen][1]()
         else:
             self.typed = self.typed.key(key, character)
             self._chosen = 0

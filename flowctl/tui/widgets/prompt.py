@@ -42,12 +42,14 @@ def _right(typed: InputText) -> InputText:
 
 
 def _rub(typed: InputText) -> InputText:
+    """Delete the character before the cursor."""
     if not typed.at:
         return typed
     return InputText(typed.text[: typed.at - 1] + typed.text[typed.at :], typed.at - 1)
 
 
 def _word(typed: InputText) -> InputText:
+    """Delete the word before the cursor."""
     kept = typed.text[: typed.at].rstrip()
     kept = kept[: kept.rfind(" ") + 1]
     return InputText(kept + typed.text[typed.at :], len(kept))

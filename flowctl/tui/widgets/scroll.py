@@ -1,6 +1,7 @@
 """A widget for logs; only the visible lines are laid out.
 
-While it follows, the newest line is at the bottom. After scrolling up, new lines do not move the text.
+While it follows, the newest line is at the bottom. After scrolling up, new lines do not move the
+text.
 """
 
 from __future__ import annotations
@@ -65,17 +66,17 @@ class Scroll(Scrollable):
         self.post_message(self.Moved())
 
     def _rows(self, entry: LogLine | None, style: Style) -> list[Line]:
-        found = style.line(entry, self.size.width)
+        rows = style.line(entry, self.size.width)
         if self.wrap:
-            found = [piece for line in found for piece in wrap_line(line, self.size.width)]
+            rows = [piece for line in rows for piece in wrap_line(line, self.size.width)]
         elif self._left:
-            found = [replace(line, spans=cut(line.spans, self._left)) for line in found]
+            rows = [replace(line, spans=cut(line.spans, self._left)) for line in rows]
         if self.line_filter.pattern and entry is not None:
-            found = [highlight_matches(line, self.line_filter.pattern) for line in found]
-        found = [cut_off(line, self.size.width) for line in found]
+            rows = [highlight_matches(line, self.line_filter.pattern) for line in rows]
+        rows = [cut_off(line, self.size.width) for line in rows]
         if entry is not None and entry is self.hit:
-            found = [replace(line, over="cursor") for line in found]
-        return found
+            rows = [replace(line, over="cursor") for line in rows]
+        return rows
 
     def _last_top(self, style: Style) -> int:
         """Return the first line of the last page."""
@@ -105,7 +106,10 @@ class Scroll(Scrollable):
         self.draw()
 
     def find(self, step: int) -> bool:
-        """Go to the next (-1: previous) matching line, wrapping around; return whether there is one."""
+        """Go to the next (-1: previous) matching line, wrapping around.
+
+        Return whether there is one.
+        """
         count = len(self.shown)
         start = self._start(step)
         for distance in range(1, count + 1):
@@ -117,7 +121,10 @@ class Scroll(Scrollable):
         return False
 
     def back_to(self, pattern: re.Pattern[str]) -> bool:
-        """Go to the previous line that matches a pattern, with the lines before it visible; return whether there is one."""
+        """Go to the previous line that matches a pattern; return whether there is one.
+
+        The lines before it are visible.
+        """
         known = [n for n, other in enumerate(self.shown) if other is self.hit and other is not None]
         begin = known[0] if known else len(self.shown)
         for at in range(begin - 1, -1, -1):

@@ -115,12 +115,12 @@ def after_escape(sequence: str) -> str:
 class Keyboard(XTermParser):
     """Corrects how Textual reads Esc and Enter.
 
-    A terminal sends Esc and then 5 as the same two characters as Alt+5. If they arrive together, as over a
-    slow connection or in tmux, Textual reads them as one key, and Esc is lost. No action uses Alt, so here
-    they are always two keys.
+    A terminal sends Esc and then 5 as the same two characters as Alt+5. If they arrive together, as
+    over a slow connection or in tmux, Textual reads them as one key, and Esc is lost. No action
+    uses Alt, so here they are always two keys.
 
-    Before the cockpit controls the terminal, the kernel converts the carriage return of Enter to a line feed.
-    Textual reads that as Ctrl+J, so commands typed early would not run.
+    Before the cockpit controls the terminal, the kernel converts the carriage return of Enter to a
+    line feed. Textual reads that as Ctrl+J, so commands typed early would not run.
     """
 
     def _sequence_to_key_events(self, sequence: str, alt: bool = False) -> Iterable[events.Key]:
@@ -139,7 +139,10 @@ def use_keyboard(driver: type[Driver]) -> None:
 
 
 def call_after(widget: Widget, seconds: float, callback: Callable[[], None]) -> Timer:
-    """Call a function once after a delay; `set_timer` drops it if the process stalls while the timer starts."""
+    """Call a function once after a delay.
+
+    `set_timer` would drop it if the process stalls while the timer starts.
+    """
     timer = widget.set_timer(seconds, callback, pause=True)
     timer._skip = False
     timer.resume()

@@ -1,5 +1,7 @@
-"""Themes map tones to styles. Most use the background of the terminal. Colours are from the 256-colour
-table, whose escape sequences are short.
+"""Themes map tones to styles.
+
+Most use the background of the terminal. Colours are from the 256-colour table, whose escape
+sequences are short.
 """
 
 from __future__ import annotations
@@ -44,25 +46,28 @@ class ColorTheme:
 
     @cached_property
     def over(self) -> dict[str, Style]:
-        """The styles below others, `ground` and `bar`, or above them: `cursor`, `marked`, `stale`."""
+        """The styles below others (`ground`, `bar`) or above them (`cursor`, `marked`, `stale`)."""
         parsed = {
-            "cursor": self.cursor, "marked": self.marked, "stale": "dim",
-            "bar": self.bar, "ground": self.ground,
-        }  # fmt: skip
+            "cursor": self.cursor,
+            "marked": self.marked,
+            "stale": "dim",
+            "bar": self.bar,
+            "ground": self.ground,
+        }
         return {name: Style.parse(text) for name, text in parsed.items()}
 
     def style(self, tone: Tone, under: str = "", over: str = "") -> Style:
         """Return the style of a tone on a background, with an overlay."""
-        own = self.styles[tone]
+        tone_style = self.styles[tone]
         ground = self.over[under or "ground"]
         if not over:
-            return _reverse(ground, own) if ground.reverse else ground + own
+            return _reverse(ground, tone_style) if ground.reverse else ground + tone_style
         laid = self.over[over]
         if laid.reverse:
-            return _reverse(laid, own)
+            return _reverse(laid, tone_style)
         # Mixing the colours of an overlay with those of a chip could result in black on black.
-        halved = own.bgcolor is not None and (laid.color is None or laid.bgcolor is None)
-        return ground + own + (laid.without_color if halved else laid)
+        halved = tone_style.bgcolor is not None and (laid.color is None or laid.bgcolor is None)
+        return ground + tone_style + (laid.without_color if halved else laid)
 
     def theme(self) -> Theme:
         """Return it as a theme of Textual."""
@@ -84,16 +89,16 @@ class ColorTheme:
         return theme
 
 
-def _reverse(ground: Style, own: Style) -> Style:
+def _reverse(ground: Style, style: Style) -> Style:
     """Return a style on reversed text, where each colour would become a separate patch.
 
     Reversed styles stay visible as the only text that is not reversed.
     """
-    if own.bgcolor is not None:
-        return own
-    if own.reverse:
-        return own + Style(reverse=False)
-    return own.without_color + ground
+    if style.bgcolor is not None:
+        return style
+    if style.reverse:
+        return style + Style(reverse=False)
+    return style.without_color + ground
 
 
 THEMES = {
@@ -140,10 +145,12 @@ THEMES = {
                 Tone.HEAD: "bold underline color(231)", Tone.NAME: "bold color(231)",
                 Tone.GOOD: "bold color(46)", Tone.WARN: "bold color(226)",
                 Tone.BAD: "bold color(231) on color(160)", Tone.NOTE: "bold color(51)",
-                Tone.CHIP: "bold color(16) on color(226)", Tone.MATCH: "bold color(16) on color(226)",
+                Tone.CHIP: "bold color(16) on color(226)",
+                Tone.MATCH: "bold color(16) on color(226)",
                 Tone.ERROR_LINE: "bold color(203)", Tone.BACK_LINE: "bold color(51)",
                 Tone.HERE: "bold color(16) on color(51)",
-                Tone.FRAME: "color(250)", Tone.FOCUS: "bold color(51)", Tone.TITLE: "bold color(231)",
+                Tone.FRAME: "color(250)", Tone.FOCUS: "bold color(51)",
+                Tone.TITLE: "bold color(231)",
                 Tone.KEY: "bold color(51)", Tone.IN: "color(51)", Tone.OUT: "color(46)",
                 Tone.WAITING: "color(226)", Tone.TIME: "color(213)", Tone.VALUE: "color(231)",
             },
