@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from flowctl.model.addresses import dead_queue
+from flowctl.model.addresses import address_of, dead_queue
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Socket
 from flowctl.presenters.selection import Page, Selection
@@ -94,7 +94,7 @@ def _socket(control: Control, name: str) -> Sheet:
 
         path = webhook_addresses.visible_paths(control, found.network).get(found.name, "")
         sheet = flow_views.with_webhook(sheet, found, found.spec.webhook, path)
-    processor = control.store.flows.processor(found.processor, found.network)
+    processor = processors.find(control, address_of(found.network, found.processor))
     obstacle = socket_state.held_sockets(processor).get(found.name)
     if found.spec.webhook is None and obstacle is None:
         return sheet
