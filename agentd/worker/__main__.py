@@ -6,7 +6,8 @@ import gc
 import sys
 
 if __name__ == "__main__":
-    # Imports leave no garbage. Searching for it takes a seventh of the time that a worker needs to start.
+    # Imports leave no garbage. Searching for it takes a seventh of the time that a worker needs to
+    # start.
     gc.disable()
     from agentd.worker.main import main
     from flowctl.lazy_modules import stop_deferring

@@ -1,6 +1,7 @@
 """What a worker knows of its agent, from the files that the agent renews and from its wake-ups.
 
-While the agent watches the database (see `agentd.lookout`), its workers *rest*: each reads only when it is woken.
+While the agent watches the database (see `agentd.lookout`), its workers *rest*: each reads only
+when it is woken.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from flowctl.process.workers import agent_heartbeat, agent_watch_sign
 AGENT_TIMEOUT = 5.0
 """Seconds for which a sign of the agent holds."""
 ATTENTIVE_FOR = 6.0
-"""Seconds for which a worker polls after a change: it may be undone before the agent has seen it."""
+"""Seconds for which a worker polls after a change, which may be undone before the agent sees it."""
 
 
 class AgentSigns:
@@ -50,8 +51,8 @@ class AgentSigns:
     def update(self) -> None:
         """Look at the files of the agent.
 
-        The calendar alone does not tell for how long it is gone: the clock may have been set, or this host
-        may have slept.
+        The calendar alone does not tell for how long it is gone: the clock may have been set, or
+        this host may have slept.
         """
         now = self._clock.monotonic()
         passed = now - self._updated
@@ -68,7 +69,7 @@ class AgentSigns:
 
     def _age(self, file: Path) -> float | None:
         try:
-            seen = file.stat().st_mtime
+            modified_at = file.stat().st_mtime
         except OSError:
             return None
-        return self._clock.now().timestamp() + host_offset(self._clock) - seen
+        return self._clock.now().timestamp() + host_offset(self._clock) - modified_at

@@ -33,14 +33,18 @@ log = logging.getLogger(__name__)
 _TIMEOUTS = current()
 CLAIM_LEASE = timedelta(seconds=_TIMEOUTS.claim_lease)
 _RENEW_INTERVAL = CLAIM_LEASE.total_seconds() / 4
-_REREAD_INTERVAL, _RESTING_INTERVAL = 15.0, 300.0
-"""Seconds between reads of an unchanged assignment: while it polls, and while it rests."""
+_REREAD_INTERVAL = 15.0
+"""Seconds between reads of an unchanged assignment while the worker polls."""
+_RESTING_INTERVAL = 300.0
+"""The same while it rests."""
 DECLARE_AFTER = 5.0
-"""Seconds after which a worker that may have been started for a message declares its existing queues."""
+"""Seconds after which a worker that may have started for a message declares its existing queues."""
 RECALL_INTERVAL = 6 * 3600.0
-"""Seconds after which a worker forgets deleted cancellations, for which it reads all others again."""
-TICK, REST = 0.25, 2.0
-"""Seconds between reads of the state: without and with notifications by the agent."""
+"""Seconds after which a worker forgets deleted cancellations, by reading all others again."""
+TICK = 0.25
+"""Seconds between reads of the state without notifications by the agent."""
+REST = 2.0
+"""The same with them."""
 ORPHAN_AFTER = _TIMEOUTS.orphan_after
 """Seconds without a heartbeat of its agent after which a worker exits."""
 
@@ -65,14 +69,20 @@ class AssignmentWatcher:
     ) -> None:
         self._control = control
         self._identity = identity
-        self._assign, self._prepare, self._drop = assign, prepare, drop
+        self._assign = assign
+        self._prepare = prepare
+        self._drop = drop
         self._dropped = 0
         self._recalled = control.clock.monotonic() - random.uniform(0, RECALL_INTERVAL)
-        """When all cancellations were read; first a random time, so that workers do not read them together."""
+        """When all cancellations were read; random at first, so that workers read them apart."""
         self._confirmation = Confirmation(
-            worker=identity.worker, pid=os.getpid(), network=identity.network,
-            deployment=identity.deployment, position=0, release=release,
-        )  # fmt: skip
+            worker=identity.worker,
+            pid=os.getpid(),
+            network=identity.network,
+            deployment=identity.deployment,
+            position=0,
+            release=release,
+        )
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
         self._on_error = on_error
@@ -122,7 +132,8 @@ class AssignmentWatcher:
         try:
             self._prepare_once()
             self._renew()
-            self._confirm()  # before the first read of cancellations: see `flowctl.state.fleet.worker_reports`
+            # Before the first read of cancellations: see `flowctl.state.fleet.worker_reports`.
+            self._confirm()
             if self._must_look():
                 self._follow()
             self._save_tasks()
@@ -172,9 +183,9 @@ class AssignmentWatcher:
         self._prepare = None
 
     def _read(self) -> Assignment | None:
-        mine = self._identity
-        found = self._control.store.fleet.assignment(mine.deployment, mine.network)
-        return found and hide_gpus(found, self._control, mine)
+        identity = self._identity
+        assignment = self._control.store.fleet.assignment(identity.deployment, identity.network)
+        return assignment and hide_gpus(assignment, self._control, identity)
 
     def _follow(self) -> None:
         now = self._control.clock.monotonic()
@@ -226,19 +237,19 @@ class AssignmentWatcher:
         return True
 
     def confirm(self, position: int) -> None:
-        """Confirm at the next tick that this worker starts none of the calls cancelled up to a position."""
+        """Confirm at the next tick that this worker starts no call cancelled up to a position."""
         self._confirmation = replace(self._confirmation, position=position)
 
     def _confirm(self) -> None:
         """Record a new position, or the same again before its record expires."""
         now = self._control.clock.monotonic()
-        found = self._confirmation
+        confirmation = self._confirmation
         if self._confirmed is not None:
             position, at = self._confirmed
-            if position == found.position and now - at < _RENEW_INTERVAL:
+            if position == confirmation.position and now - at < _RENEW_INTERVAL:
                 return
-        self._control.store.worker_reports.confirm(found, CLAIM_LEASE.total_seconds())
-        self._confirmed = found.position, now
+        self._control.store.worker_reports.confirm(confirmation, CLAIM_LEASE.total_seconds())
+        self._confirmed = confirmation.position, now
 
     def _follow_ends(self) -> None:
         """Read the new cancellations, and sometimes all of them, because old ones are deleted."""

@@ -32,13 +32,13 @@ class BackupReporter:
         """Whether `answer` must be called again, even if nothing changes."""
 
     def answer(self, assignment: Assignment | None) -> None:
-        """Answer a new request. Call it before the first message is received, and after each change."""
+        """Answer a new request; call it before receiving any message, and after each change."""
         if self._control.settings.broker.startswith("embedded:"):
             return
         store = self._control.store
         now = self._control.clock.now()
-        found = store.requests.open([RequestKind.RECEIVED_MESSAGES], now)
-        request = found[0].id if found else ""
+        requests = store.requests.open([RequestKind.RECEIVED_MESSAGES], now)
+        request = requests[0].id if requests else ""
         self.is_pending = request not in ("", self._answered)
         if not self.is_pending:
             return

@@ -12,10 +12,12 @@ from flowctl.model.states import DeploymentStatus
 
 FIRST_DELIVERY = 3.0
 """Minimum seconds that a worker waits for its first message, for which it may have been started."""
-IDLE_TICK, QUIET_TICK = 2.0, 8.0
-"""Seconds between ticks without calls: if a tick has anything to measure, and if it only renews the status file."""
+IDLE_TICK = 2.0
+"""Seconds between ticks without calls, if a tick has anything to measure."""
+QUIET_TICK = 8.0
+"""The same if it only renews the status file."""
 _REPLACING = frozenset({DeploymentStatus.UPDATING, DeploymentStatus.ERROR})
-"""While its agent builds the next version, or cannot build it: only this worker still serves the present one."""
+"""While its agent builds the next version, or fails to: only this worker serves the present one."""
 
 
 def idle_tick(assignment: Assignment | None) -> float:

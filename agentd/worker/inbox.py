@@ -15,7 +15,7 @@ Work = Callable[[], None]
 
 
 class Inbox:
-    """Runs work in the order of submission, never at the same time as other code of the main thread.
+    """Runs work in the order of submission, never concurrently with code of the main thread.
 
     `wake` ends the waiting of the main thread. `proceed` is called after work that ran in another
     thread, and returns the time at which the main thread has something to do.
@@ -50,7 +50,10 @@ class Inbox:
             self.post(work)
 
     def attempt(self, work: Callable[[], bool]) -> bool:
-        """Run `work` in this thread, but only if the main thread waits; return whether it ran and succeeded."""
+        """Run `work` in this thread, but only if the main thread waits.
+
+        Return whether it ran and succeeded.
+        """
         results: list[bool] = []
         if not self._posted:
             self._turn.borrow(partial(self._run_here, lambda: results.append(work())))
@@ -62,7 +65,7 @@ class Inbox:
             self._wake()
 
     def wait(self, select: Callable[[], T], until: float) -> T:
-        """Return the result of `select`, which waits for events until `until`; in the main thread."""
+        """In the main thread: return the result of `select`, which waits until `until`."""
         return self._turn.lend(select, until)
 
     def run_posted(self) -> None:

@@ -24,11 +24,14 @@ _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70
 """Exit status after an unexpected error in any thread."""
 _NEW_OBJECTS = 20_000
-"""Objects after which Python searches for garbage. With its default of 700, it examines each call that the
-worker holds several times, which takes an eighth of the worker's time."""
+"""Objects after which Python searches for garbage.
+
+With its default of 700, it examines each call that the worker holds several times, which takes an
+eighth of the worker's time.
+"""
 
 Begin = Callable[[Settings, ExitStack], tuple[Identity, Control | None]]
-"""Returns the identity of a worker, and its connections if they are open already, to be closed by the stack."""
+"""Returns a worker's identity, and its connections if they are open; the stack closes them."""
 
 
 def main(arguments: list[str]) -> int:
@@ -63,9 +66,9 @@ def run(begin: Begin) -> int:
         return 1
 
 
-def _end(found: threading.ExceptHookArgs) -> None:
+def _end(failure: threading.ExceptHookArgs) -> None:
     """End the process: without one of its threads a worker would only look alive."""
     logging.getLogger(__name__).critical(
-        "a thread failed: %r", found.exc_value, exc_info=found.exc_value
+        "a thread failed: %r", failure.exc_value, exc_info=failure.exc_value
     )
     os._exit(_BROKEN_THREAD)

@@ -1,10 +1,12 @@
-"""Forks workers from a process that has imported their modules: `python -m agentd.worker.preloaded PADDING`.
+"""Forks workers from a process that has imported their modules.
 
-Importing them takes most of the time and the memory that a worker needs. When it forks, this process has one
-thread and no connection to broker or database. Its standard input is a socket to the agent, whose requests it
-answers. A new worker begins when the agent names a deployment on the socket that came with the request, and
-exits if the agent closes it instead; a spare one prepares what it can until then.
-The process ends with the agent; workers that have begun do not.
+Usage: `python -m agentd.worker.preloaded PADDING`.
+
+Importing them takes most of the time and the memory that a worker needs. When it forks, this
+process has one thread and no connection to broker or database. Its standard input is a socket to
+the agent, whose requests it answers. A new worker begins when the agent names a deployment on the
+socket that came with the request, and exits if the agent closes it instead; a spare one prepares
+what it can until then. The process ends with the agent; workers that have begun do not.
 """
 
 from __future__ import annotations
@@ -115,7 +117,7 @@ def _run_worker(request: ForkRequest, connection: socket.socket, line: int) -> N
 
 
 def _do_first_uses() -> None:
-    """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
+    """Import the modules, analyse the types and write the SQL that a worker's first call needs."""
     stop_deferring()
     settings = load()
     with open_control(settings) as control:
@@ -207,10 +209,10 @@ def _exit(status: int) -> NoReturn:
     os._exit(status)
 
 
-def _show_arguments(words: Sequence[str]) -> None:
+def _show_arguments(arguments: Sequence[str]) -> None:
     """Replace the arguments that other processes see: agents recognise their workers by them."""
     start, end = procfs.own_argument_space()
-    text = b"\0".join(word.encode() for word in words)
+    text = b"\0".join(argument.encode() for argument in arguments)
     if len(text) >= end - start:
         raise OSError(f"no room for the arguments of a worker: {len(text)} bytes")
     ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)

@@ -19,8 +19,8 @@ def provide(control: Control, specs: Sequence[QueueSpec]) -> str:
     Raises:
         BrokerUnavailable: the scheduler has not declared one of them yet.
     """
-    own = control.store.accounts.current()
-    if own is None or own.role is not Role.AGENT:
+    account = control.store.accounts.current()
+    if account is None or account.role is not Role.AGENT:
         return queues.declare(control, specs)
     names = {spec.name for spec in specs}
     if missing := names - control.broker.depth(names).keys():

@@ -1,4 +1,4 @@
-"""How a worker ends: after its running calls, however long they take, unless it is to cut them short."""
+"""How a worker ends: after its running calls, however long they take, unless it cuts them short."""
 
 from __future__ import annotations
 

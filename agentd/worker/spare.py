@@ -33,7 +33,7 @@ def connect(control: Control, is_waiting: Callable[[], bool]) -> None:
 
 
 def warm_up(control: Control) -> None:
-    """Make the reads of a new worker once: Python and a new session of Postgres are slow at first."""
+    """Make a new worker's reads once: Python and a new session of Postgres are slow at first."""
     with suppress(FlowError), within(DATABASE_TIMEOUT):
         store = control.store
         store.fleet.any_assignment()

@@ -69,7 +69,9 @@ def snapshot(
         serving=pool.count_serving(),
         busy=sum(map(Pool.count_running, pools)),
         pids=tuple(process.pid for process in processes),
-        starting_pids=tuple(item.pid for item in processes if item.phase is Phase.STARTING),
+        starting_pids=tuple(
+            process.pid for process in processes if process.phase is Phase.STARTING
+        ),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
@@ -85,11 +87,11 @@ def snapshot(
 def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ...]:
     """Return the long call of each socket that has not moved for the longest time."""
     long = [call for call in running if now - call.started >= LONG_CALL]
-    found: dict[str, LongCall] = {}
+    by_socket: dict[str, LongCall] = {}
     for call in sorted(long, key=lambda call: _moved_at(call, now)):
         socket = call.route.socket.name
-        if socket not in found and call.started_at:
-            found[socket] = LongCall(
+        if socket not in by_socket and call.started_at:
+            by_socket[socket] = LongCall(
                 id=call.message.id,
                 socket=socket,
                 since=call.started_at + timedelta(seconds=int(_moved_at(call, now) - call.started)),
@@ -98,7 +100,7 @@ def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ..
                 batch_size=len(call.members),
                 timeout=max(call.time_limit(call.route.processor.spec.timeout), call.own_timeout),
             )
-    return tuple(found.values())[:_MOST_LONG_CALLS]
+    return tuple(by_socket.values())[:_MOST_LONG_CALLS]
 
 
 def _moved_at(call: ActiveCall, now: float) -> float:

@@ -1,7 +1,7 @@
-"""Fetches the large inputs of calls and stores their large outputs, in threads that start when needed.
+"""Fetches large inputs and stores large outputs of calls, in threads that start when needed.
 
-Calls keep their order: an outcome is passed on when its values, and those of all before it, are stored. While
-the store is full or unreachable they wait, and their messages stay unacknowledged.
+Calls keep their order: an outcome is passed on when its values, and those of all before it, are
+stored. While the store is full or unreachable they wait, and their messages stay unacknowledged.
 """
 
 from __future__ import annotations
@@ -56,7 +56,8 @@ class ValueTransfers:
         self._inbox = inbox
         self._folder = folder
         self._report = report
-        self._fetching, self._storing = ThreadPoolExecutor(_THREADS), ThreadPoolExecutor(_THREADS)
+        self._fetching = ThreadPoolExecutor(_THREADS)
+        self._storing = ThreadPoolExecutor(_THREADS)
         self._background = ThreadPoolExecutor(1)
         self._stopping = threading.Event()
         self._files: dict[str, Future[None]] = {}
@@ -80,7 +81,7 @@ class ValueTransfers:
         """Why each thread waits."""
 
     def fetch(self, calls: Iterable[ActiveCall]) -> None:
-        """Set `fetched` of these calls when executors can read their values, and wake the worker."""
+        """Set `fetched` of these calls when executors can read their values; wake the worker."""
         for call in calls:
             is_known = id(call) in self._requested or call.input.content_type == BOUND
             if is_known or not call.needs_values:
@@ -168,7 +169,7 @@ class ValueTransfers:
         self._after(self._storing.submit(self._persist, store, ids), stored)
 
     def pass_on_request(self, request: CallRequest, then: Callable[[CallRequest], None]) -> None:
-        """Call `then` when the large values that a request sends are stored; refuse it if that fails."""
+        """Call `then` once a request's large values are stored; refuse it if that fails."""
         if not (ids := request.value_ids()):
             then(request)
             return
@@ -255,7 +256,7 @@ class ValueTransfers:
             stop.set()
 
     def tick(self, now: float, held: Iterable[ActiveCall]) -> None:
-        """Report the values that this worker holds, and delete the files that no call has needed lately."""
+        """Report the values that this worker holds; delete the files no call has needed lately."""
         if now < self._renew_at or (self._renewal and not self._renewal.done()):
             return
         self._renew_at = now + RENEWAL / 2

@@ -72,7 +72,8 @@ class Worker:
     """Holds the calls of this worker; only `shutdown` may be used by other threads."""
 
     def __init__(self, control: Control, identity: Identity) -> None:
-        self._clock, self._identity = control.clock, identity
+        self._clock = control.clock
+        self._identity = identity
         self._selector = selectors.DefaultSelector()
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, self._on_agent_change)
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
@@ -87,25 +88,32 @@ class Worker:
         """The assignment with which executors start; the first one is known before it applies."""
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
-        self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
+        self._next_tick = 0.0
+        self._supervise_at = self._timeout_at = inf
+        self._prefetch = 0
         self._window = 0
         """The window of the executors from which the prefetch was last derived."""
-        self._has_timeouts, self._partitions = False, PartitionIntake()
+        self._has_timeouts = False
         callbacks = ExecutorCallbacks(
-            self._on_ended, self._on_returned, self._on_ready, self._on_broken,
-            self._on_yielded, self._on_requested,
-        )  # fmt: skip
+            self._on_ended,
+            self._on_returned,
+            self._on_ready,
+            self._on_broken,
+            self._on_yielded,
+            self._on_requested,
+        )
         self._stable = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
         self._code = LoadedCode(self._stable.pool, identity.status, self._clock)
         self._triage = Triage(identity, self._clock, control.has_accounts)
         self._admission = Admission(self._stable, self._clock)
         self._sides = Sides(self._stable, self._admission, self._selector, callbacks, self._clock)
         self._executors = self._sides.in_use
-        self._long_calls = LongCalls(identity.worker, self._clock)
         self._connect(control)
 
     def _connect(self, control: Control) -> None:
         """Create the parts that use the broker, the database or the store of values."""
+        self._partitions = PartitionIntake()
+        self._long_calls = LongCalls(self._identity.worker, self._clock)
         self._consumer = self._make_consumer(control)
         self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
@@ -235,7 +243,8 @@ class Worker:
             self.shutdown.begin()
             return
         self._triage.assign(assignment)
-        # There may be more calls than new limits let start soon, or some for a socket that is no longer the same.
+        # There may be more calls than new limits let start soon, or some for a socket that is no
+        # longer the same.
         if self._admission.assign(assignment) or has_lost_socket(before, assignment):
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
@@ -254,7 +263,7 @@ class Worker:
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
 
     def _on_full_queues(self, waits: Sequence[QueueWait]) -> None:
-        """Give the senders separate lanes, so that their unacknowledged calls stop no other socket."""
+        """Give the senders separate lanes, so their unacknowledged calls stop no other socket."""
         self._reporter.wait_for(waits[0].queue if waits else "")
         if self._triage.set_waiting({socket for wait in waits for socket in wait.sockets}):
             self._consume()
@@ -264,7 +273,7 @@ class Worker:
         self._reporter.hold_streams(waits[0].queue if waits else "")
 
     def _set_up_executors(self, assignment: Assignment) -> None:
-        """Start the executors of an assignment; those that run are replaced only if their setup changed."""
+        """Start an assignment's executors; replace running ones only if their setup changed."""
         before = self._setup
         self._setup = assignment
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
@@ -297,7 +306,10 @@ class Worker:
             self._set_up_executors(self._setup)
 
     def _take_project(self, generation: int) -> bool:
-        """Change to the project files of a generation, once they are built; return whether executors lack them."""
+        """Change to the project files of a generation, once they are built.
+
+        Return whether executors lack them.
+        """
         old = self._identity
         if old.has_project(generation) or not (
             new := executor_setup.built_identity(old, generation)
@@ -338,21 +350,21 @@ class Worker:
 
     def _receive(self, batch: Sequence[Delivery | Broken], delivered: float) -> None:
         self._idle.restart()
-        found = self._triage.sort(batch, self._in_flight, delivered)
-        if found.unbound:
-            self._consumer.nack(found.unbound)
-        if found.duplicates:
-            self._consumer.ack(found.duplicates)
-        if found.reused_keys:
-            self._committer.report_reused_keys(found.reused_keys)
+        triaged = self._triage.sort(batch, self._in_flight, delivered)
+        if triaged.unbound:
+            self._consumer.nack(triaged.unbound)
+        if triaged.duplicates:
+            self._consumer.ack(triaged.duplicates)
+        if triaged.reused_keys:
+            self._committer.report_reused_keys(triaged.reused_keys)
         if (cancellations := self._admission.cancellations).ids:
             messages = (delivery.message for delivery in batch if isinstance(delivery, Delivery))
             self._committer.report_cancelled_keys(filter(cancellations.covers, messages))
-        if found.unreadable:
-            self._in_flight |= {key_of(call.message): call for call, _ in found.unreadable}
-            self._commit_unrun((), found.unreadable)
-        self._in_flight |= found.calls
-        self._admit(found.calls.values())
+        if triaged.unreadable:
+            self._in_flight |= {key_of(call.message): call for call, _ in triaged.unreadable}
+            self._commit_unrun((), triaged.unreadable)
+        self._in_flight |= triaged.calls
+        self._admit(triaged.calls.values())
 
     def _run_taken(self, taken: Sequence[TakenCall]) -> None:
         """Receive held calls whose turn has come."""
@@ -363,10 +375,11 @@ class Worker:
         self._admit(calls)
 
     def _run_step(self, previous: ActiveCall, step: Outgoing) -> bool:
-        """Receive the next step of a canvas without the broker; return False if it is better published.
+        """Receive a canvas's next step without the broker; False if it is better published.
 
-        Its message stays in the outbox until its outcome is committed, so the scheduler publishes it after a
-        crash. It takes over the delivery of the step before it, so that the queues do not look empty.
+        Its message stays in the outbox until its outcome is committed, so the scheduler publishes
+        it after a crash. It takes over the delivery of the step before it, so that the queues do
+        not look empty.
         """
         now = self._clock.monotonic()
         is_short = self._stable.pace.mean < EAGER_MEAN and now - previous.delivered < EAGER_HELD
@@ -435,16 +448,16 @@ class Worker:
         self._reporter.count(len(refused), failed=len(refused))
         self._committer.commit(unrun_commits(skipped, refused, self._clock.now()))
 
-    def _release(self, items: Sequence[ActiveCall]) -> None:
-        for item in items:
-            if item.state is not _RELEASED:  # the committer repeats its steps after an outage
-                item.move(_RELEASED)
-            if self._in_flight.get(key := key_of(item.message)) is item:
+    def _release(self, calls: Sequence[ActiveCall]) -> None:
+        for call in calls:
+            if call.state is not _RELEASED:  # the committer repeats its steps after an outage
+                call.move(_RELEASED)
+            if self._in_flight.get(key := key_of(call.message)) is call:
                 del self._in_flight[key]
         if self._values.users:
-            self._values.release(items)
+            self._values.release(calls)
         # Duplicates that arrived since the acknowledgement.
-        if late := [tag for item in items if item.tags for tag in item.take_tags()]:
+        if late := [tag for call in calls if call.tags for tag in call.take_tags()]:
             self._consumer.ack(late)
         if self._admission.cancellations.unconfirmed:
             self._end_cancelled()
@@ -459,28 +472,28 @@ class Worker:
     def _commit(self, ended: Sequence[EndedCall]) -> None:
         failures = [outcome for _, outcome in ended if outcome.failure]
         self._reporter.count(len(ended), failed=len(failures))
-        commits = [commit_of(item, outcome) for item, outcome in ended]
+        commits = [commit_of(call, outcome) for call, outcome in ended]
         linger = self._executors.linger(commits, self._admission.waiting)
         self._committer.commit(commits, self._lingering.seconds(commits, linger))
         # Calls turned out to be shorter than assumed
         if 1.5 * self._window < self._executors.window():
             self._set_prefetch()
 
-    def _on_yielded(self, item: ActiveCall) -> None:
-        self._values.pass_on_yielded(item, partial(self._committer.stream, item))
+    def _on_yielded(self, call: ActiveCall) -> None:
+        self._values.pass_on_yielded(call, partial(self._committer.stream, call))
 
     def _resume(self, stream: Stream, portions: int) -> None:
         if stream.has_diverged:  # its commit replaces the cancellation
-            own = [call.message for call in self._in_flight.values() if call.stream is stream]
-            self._executors.cancel(own.__contains__)
+            messages = [call.message for call in self._in_flight.values() if call.stream is stream]
+            self._executors.cancel(messages.__contains__)
         stream.resume(portions, self._clock.monotonic())
 
     def _on_requested(self, request: CallRequest) -> None:
         request = request._replace(answer=self._inbox.callback_for(request.answer))
         self._values.pass_on_request(request, self._committer.request)
 
-    def _on_returned(self, items: Sequence[ActiveCall]) -> None:
-        self._admission.put_back(items)
+    def _on_returned(self, calls: Sequence[ActiveCall]) -> None:
+        self._admission.put_back(calls)
 
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.set_start_error("")
@@ -529,7 +542,8 @@ class Worker:
     def _record_running(self, now: float) -> None:
         running = self._executors.recorded_calls()
         begun, claims = self._long_calls.due(running, now)
-        # Events that the committer cannot write yet stay with their call, which holds a limited number.
+        # Events that the committer cannot write yet stay with their call, which holds a limited
+        # number.
         shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
         emitted = [event for call in shown for event in call.emitted.give()]
         if begun or claims or emitted:
@@ -547,19 +561,20 @@ class Worker:
             self.shutdown.begin()
 
     def _set_prefetch(self) -> None:
-        mine = self._assignment
-        closed = mine is None or mine.processor.closed or is_paused(mine)
+        assignment = self._assignment
+        closed = assignment is None or assignment.processor.closed or is_paused(assignment)
         is_ending = self.shutdown.has_begun
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
         stuck = self._stable.is_stuck()
         running = self._executors.running_calls()
-        # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
+        # A claimed call is acknowledged, so the broker does not count it, though its executor is
+        # busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
         self._window = 0 if stuck else self._executors.window()
         held = max(0, self._window - claimed)
         most = min(
             self._admission.rate.window(len(running) + self._sides.extra, TICK),
-            self._idle.window(mine),
+            self._idle.window(assignment),
         )
         # While every executor is in a long call, further deliveries would only wait.
         self._prefetch = 0 if idle or stuck else min(held, most)
@@ -577,7 +592,7 @@ class Worker:
             self._give_back(keeps_batches=not idle)
 
     def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:
-        """Return the prefetch of a socket with a separate lane; `most` is the limit of the processor."""
+        """Return the prefetch of a socket with a separate lane; `most` is the processor's limit."""
         window, batched = self._executors.batch_window(socket, self._prefetch)
         return min(window, self._admission.rate_window(socket, running, most, TICK) + batched)
 
@@ -604,13 +619,13 @@ class Worker:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
         waiting = self._admission.withdraw(keeps_canary=keeps_batches)
-        if items := batched + waiting + self._admission.withdraw_arriving():
-            self._return(items)
+        if calls := batched + waiting + self._admission.withdraw_arriving():
+            self._return(calls)
 
-    def _return(self, items: Sequence[ActiveCall]) -> None:
-        self._committer.give_up(items)
-        self._consumer.nack([tag for item in items for tag in item.take_tags()])
-        self._release(items)
+    def _return(self, calls: Sequence[ActiveCall]) -> None:
+        self._committer.give_up(calls)
+        self._consumer.nack([tag for call in calls for tag in call.take_tags()])
+        self._release(calls)
 
     def _report(self) -> None:
         now = self._clock.monotonic()

@@ -89,11 +89,14 @@ class ActiveCall(Struct):
     parts: tuple[tuple[str, str, int], ...] = ()
     """Name, content type and length of the values in the body, if a join contains bytes."""
     fetched: Sequence[bytes] | Failure | None = None
-    """Set when executors can read the large values of its input: the JSON of its parts, if a schema needs it."""
+    """Set when executors can read the large values of its input.
+
+    It is the JSON of its parts, if a schema needs that.
+    """
     gathers: tuple[Gather, ...] | None = None
     """The tickets of its values, if it has completed a join or gather."""
     forwarded: Sequence[Outgoing] | None = None
-    """If it has completed one, but does not run the function itself: the inputs and absences that it sends."""
+    """The inputs and absences that it sends if it completed one, but does not run the function."""
     joined: tuple[Message, ...] = ()
     """Other messages whose senders wait for the reply: duplicates, and those combined by a join."""
     members: Sequence[ActiveCall] = ()
@@ -111,7 +114,7 @@ class ActiveCall(Struct):
     mask: Mask = NO_SECRETS
     """Hides the secrets of the executor that runs it."""
     version: int = 0
-    """The `network_version` of the executor that runs it; until one has taken it, that of its route."""
+    """The `network_version` of the executor that runs it; until one takes it, that of its route."""
     transcript: Transcript | None = None
     """What it printed; None if nothing."""
     line: str = ""
@@ -160,7 +163,10 @@ class ActiveCall(Struct):
         self.started_at = at
 
     def reset(self) -> None:
-        """Move a running call back to READY, to run the same attempt again: another call ended its executor."""
+        """Move a running call back to READY, to run the same attempt again.
+
+        This happens when another call has ended its executor.
+        """
         self.move(CallState.READY)
         self.outputs = None
         self.yielded = 0
@@ -171,7 +177,7 @@ class ActiveCall(Struct):
             self.stream.restart()
 
     def drop_sends(self, reason: str) -> None:
-        """Note that the sends which its executor has collected are lost, because its function starts again."""
+        """Note that the sends collected by its executor are lost: its function starts again."""
         self.dropped += self.collected.dropped(self.message.attempt, reason)
         self.collected = NONE_COLLECTED
 
@@ -221,10 +227,11 @@ class ActiveCall(Struct):
         """Return the values of its `parts`, or else its whole input."""
         body = self.input.body
         ends = accumulate(size for _, _, size in self.parts)
-        found = zip(self.parts, ends, strict=True)
-        return [Value(body[end - size : end], kind) for (_, kind, size), end in found] or [
-            self.input
+        values = [
+            Value(body[end - size : end], kind)
+            for (_, kind, size), end in zip(self.parts, ends, strict=True)
         ]
+        return values or [self.input]
 
     def add_fields(self, fields: Mapping[StoredField, Scalar | None] | Failure) -> None:
         """Note the values of `unread` in its input and its message, or why they cannot be read."""
@@ -241,17 +248,20 @@ class ActiveCall(Struct):
             with_fields(part.body, fields) if part.content_type == JSON else part.body
             for part in self.input_parts()
         ]
-        found = zip(self.parts, bodies, strict=False)
-        self.parts = tuple((name, kind, len(body)) for (name, kind, _), body in found)
+        pairs = zip(self.parts, bodies, strict=False)
+        self.parts = tuple((name, kind, len(body)) for (name, kind, _), body in pairs)
         self.input = Value(b"".join(bodies), self.input.content_type)
 
     def time_limit(self, default: float) -> float:
         """Return the seconds that it may run, 0 for any: those of its socket, or else `default`."""
-        own = self.route.socket.spec.timeout
-        return default if own is None else own
+        of_socket = self.route.socket.spec.timeout
+        return default if of_socket is None else of_socket
 
     def time_out_at(self, default: float) -> float:
-        """Return when it exceeds its time limit, in monotonic seconds; a stream's waiting does not count."""
+        """Return when it exceeds its time limit, in monotonic seconds.
+
+        The time for which a stream waits does not count.
+        """
         due = self.started + (self.time_limit(default) or inf)
         if self.stream is None:
             return due
@@ -260,8 +270,8 @@ class ActiveCall(Struct):
     def merge(self, delivery: Delivery) -> bool:
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
 
-        After a lost connection it is the same delivery again, and replaces the old one. For an eager step
-        it replaces the entry in the outbox, which somebody has published.
+        After a lost connection it is the same delivery again, and replaces the old one. For an
+        eager step it replaces the entry in the outbox, which somebody has published.
         """
         if self.outbox_entry is not None and self.state is not CallState.CLAIMED:
             self.outbox_entry = None
@@ -304,13 +314,13 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     message = delivery.message
     if route.priority and not message.priority:
         message = structs.replace(message, priority=route.priority)
-    item = ActiveCall([delivery.tag], message, route, received_at, input=message)
-    item.redelivered = delivery.redelivered
-    item.version = route.processor.network_version
-    item.suspect = delivery.deliveries > DOUBTED_AFTER
+    call = ActiveCall([delivery.tag], message, route, received_at, input=message)
+    call.redelivered = delivery.redelivered
+    call.version = route.processor.network_version
+    call.suspect = delivery.deliveries > DOUBTED_AFTER
     if route.socket.spec.stream and not message.canvas:  # a step has one result: the list of values
-        item.stream = Stream()
+        call.stream = Stream()
     if message.content_type == ARGUMENTS:
-        item.input = Value(message.body)
-        item.named = True
-    return item
+        call.input = Value(message.body)
+        call.named = True
+    return call

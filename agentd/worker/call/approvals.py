@@ -1,4 +1,4 @@
-"""Calls of approvals: what is held and sent when one arrives, and the outcome of a decision. Pure."""
+"""Calls of approvals: what is held and sent on arrival, and the outcome of a decision. Pure."""
 
 from __future__ import annotations
 
@@ -40,10 +40,13 @@ def held_approval(call: ActiveCall) -> HeldCall:
         call.message.expires,
     ]
     return HeldCall(
-        message=call.message, socket=route.socket.queue, queue=route.queue,
-        reason=HoldReason.APPROVAL, since=call.received_at,
+        message=call.message,
+        socket=route.socket.queue,
+        queue=route.queue,
+        reason=HoldReason.APPROVAL,
+        since=call.received_at,
         due_at=min(filter(None, ends), default=None),
-    )  # fmt: skip
+    )
 
 
 def _timeout(call: ActiveCall) -> float:

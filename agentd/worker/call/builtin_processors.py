@@ -45,7 +45,7 @@ class BuiltinProcessors:
         self._tables: dict[str, bytes] = {}
 
     def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
-        """Return the outcome of a call that needs no executor, or how it waits for a person; else None."""
+        """Return the outcome of a call that needs no executor, how it awaits a person, or None."""
         spec = item.route.socket.spec
         type_ = item.route.processor.spec.type
         if spec.schemas and (violations := _violations(item, arguments)):
@@ -92,8 +92,8 @@ def _values(item: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any
     assert not isinstance(item.fetched, Failure)
     bodies = item.fetched or [part.body for part in item.input_parts()]
     if item.parts:
-        found = zip(item.parts, bodies, strict=True)
-        return {name: decoding.json_value(body) for (name, kind, _), body in found if kind == JSON}
+        pairs = zip(item.parts, bodies, strict=True)
+        return {name: decoding.json_value(body) for (name, kind, _), body in pairs if kind == JSON}
     value = decoding.json_value(bodies[0])
     return input_checks.values_by_name(
         item.route.socket.spec, arguments, value, is_named=item.named
@@ -124,8 +124,9 @@ def call_extras(
 def _targets(plugs: Sequence[Plug]) -> list[str]:
     """Return the targets that a function may use as names, except those in the names of plugs.
 
-    The name of a plug into another network contains its target in another form (`billing.price.total`). With
-    such a plug, the targets of all plugs are returned, and executors accept no others.
+    The name of a plug into another network contains its target in another form
+    (`billing.price.total`). With such a plug, the targets of all plugs are returned, and executors
+    accept no others.
     """
     if any(leaves_network(plug.spec) for plug in plugs):
         return sorted(
@@ -147,15 +148,15 @@ def overrides(spec: ProcessorSpec, sockets: Sequence[Socket]) -> dict[str, str]:
     if spec.type is not ProcessorType.DATA:
         return {}
     cls = spec.source.module.partition(":")[2]
-    found = {}
+    sources = {}
     for socket in sockets:
         name = emitter(socket)
         inline = socket.spec.inline
         if inline is None:
-            found[name] = _OBJECT.format(function=name, cls=cls, name=socket.spec.task)
+            sources[name] = _OBJECT.format(function=name, cls=cls, name=socket.spec.task)
         elif inline.kind is InlineKind.URL:
-            found[name] = _URL_OBJECT.format(function=name, url=inline.text)
-    return found
+            sources[name] = _URL_OBJECT.format(function=name, url=inline.text)
+    return sources
 
 
 _OBJECT = """\

@@ -73,8 +73,10 @@ def finish_call(
 def _finish(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
-    if outcome.failure is None and (own := _start_or_fail(route, message, outcome, received_at)):
-        return own
+    if outcome.failure is None and (
+        of_canvas := _start_or_fail(route, message, outcome, received_at)
+    ):
+        return of_canvas
     if not message.canvas:
         return _track_keyed(
             routing.route_outcome(route, message, outcome, received_at, jitter), message
@@ -98,14 +100,14 @@ def _is_rejected_step(call: Call, message: Message) -> bool:
 
 
 def _record_as_failed(finished: Finished, at: datetime) -> None:
-    """Make a rejection the one failure of its composition; it is final, and so has no dead letter."""
+    """Make a rejection the one failure of its composition; it is final, so has no dead letter."""
     finished.call = structs.replace(finished.call, status=CallStatus.FAILED)
     reason = finished.call.failure.message if finished.call.failure else ""
     finished.events = (routing.call_event(finished.call, "failed", f"{REJECTED}: {reason}", at),)
 
 
 def _warn_of_plugs(route: CallRoute, finished: Finished, at: datetime) -> None:
-    """Add a warning to the output and the events of a step whose failure or rejection a plug would have taken."""
+    """Warn in a step's output and events if a plug would have taken its failure or rejection."""
     call = finished.call
     if not (call.status is CallStatus.FAILED or call.is_rejected):
         return
@@ -121,7 +123,7 @@ def _warn_of_plugs(route: CallRoute, finished: Finished, at: datetime) -> None:
 def _start_or_fail(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished | None:
-    """Return the commit of a call that starts a canvas, or that brings the failure of one; else None."""
+    """Return the commit of a call that starts a canvas or brings the failure of one; else None."""
     is_canvas = route.processor.spec.canvas
     if is_canvas and route.socket.spec.name == START:
         return _launch(route, message, outcome, received_at)
@@ -143,7 +145,10 @@ def reject(
     joined: tuple[Gather, ...] | None = None,
     given: Value | None = None,
 ) -> Finished:
-    """Return what is committed for a delivery that is given up without running; see `routing.reject`."""
+    """Return what is committed for a delivery that is given up without running.
+
+    See `routing.reject`.
+    """
     if message.canvas:
         finished = routing.reject(_alone(route), message, failure, at, given=given)
         _warn_of_plugs(route, finished, at)
@@ -156,7 +161,7 @@ def reject(
 
 
 def _track_keyed(finished: Finished, message: Message) -> Finished:
-    """Record a call with a key whatever `track` says: repeats are recognised by it."""
+    """Record a call with a key regardless of `track`: repeats are recognised by it."""
     if message.keyed and not finished.record:
         finished.record = True
         finished.result = None

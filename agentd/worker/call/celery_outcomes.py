@@ -1,4 +1,4 @@
-"""What a commit needs for the result backend of Celery: entries, and the calls that follow a task. Pure."""
+"""What a commit needs for Celery's result backend: entries, and calls that follow a task. Pure."""
 
 from __future__ import annotations
 
@@ -25,14 +25,20 @@ _OWN_TASKS = tuple(
 
 
 def must_run_again(item: ActiveCall, outcome: CallEnd) -> bool:
-    """Return whether the executor of a call that a worker sent has died: a chord must not be left unfinished."""
+    """Return whether the executor of a call that a worker sent has died.
+
+    A chord must not be left unfinished.
+    """
     was_killed = outcome.failure is not None and outcome.failure.type == "killed"
     message = item.message
     return was_killed and message.body.startswith(_OWN_TASKS) and message.attempt < _MOST_ATTEMPTS
 
 
 def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -> None:
-    """Add what Celery has stored; if the call has failed without Celery, add the call that lets it react."""
+    """Add what Celery has stored.
+
+    If the call has failed without Celery, add the call that lets it react.
+    """
     route = item.route
     call = finished.call
     if not route.processor.spec.source.celery:

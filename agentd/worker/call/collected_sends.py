@@ -1,4 +1,7 @@
-"""Counts the sends that an executor has collected for a call, so that its record can name those it drops. Pure."""
+"""Counts the sends that an executor has collected for a call. Pure.
+
+The record of the call can then name those that it drops.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Starts the composition that a function has returned, as a canvas. Pure.
 
-The call then waits, and ends with the canvas. A message with `RESULT_PLUG` brings the outcome back to its socket,
-where it follows the plugs of that time without running the function.
+The call then waits, and ends with the canvas. A message with `RESULT_PLUG` brings the outcome back
+to its socket, where it follows the plugs of that time without running the function.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ def launch_composition(
     """Return what is committed for a call whose function has returned a composition.
 
     Raises:
-        InvalidInput: the composition is invalid, or it or a send names a socket that the network lacks.
+        InvalidInput: the composition is invalid, or it or a send names a socket that the network
+            lacks.
     """
     composed = _read(outcome.result.body)
     names = {node.socket for _, node in nodes(composed.program) if isinstance(node, Step)}

@@ -20,7 +20,7 @@ def input_entries(finished: Finished, sends: Sends) -> list[Entry]:
     """Return the inputs of the tasks of Django that a call has enqueued."""
     network = finished.call.network
     ids = {own_call_id(network, send.task_id) for send in sends if send.is_of_django}
-    return [input_entry(item.message) for item in finished.outgoing if item.message.id in ids]
+    return [input_entry(sent.message) for sent in finished.outgoing if sent.message.id in ids]
 
 
 def attempt_entries(call: Call, classes: Sequence[str]) -> list[Entry]:

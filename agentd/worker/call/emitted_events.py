@@ -1,4 +1,4 @@
-"""Events that a call emits on `log` and `data`; written with its outcome, for long calls earlier."""
+"""Events that a call emits on `log` and `data`; written with its outcome, or earlier if long."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from flowctl.model.ids import CallId
 MAX_EVENTS = 1000
 """Values of one call that are held at once; what comes on top is counted only."""
 MAX_DEPTH = 200
-"""Maximum nesting of lists and objects; a thousand levels would crash or stall readers of events."""
+"""Maximum nesting of lists and objects; a thousand levels would crash or stall event readers."""
 
 
 class EmittedEvents(msgspec.Struct):
@@ -55,6 +55,12 @@ def emission(
     head = msgspec.json.encode({"socket": place[1], "attempt": message.attempt})
     note = head[:-1] + b',"data":' + data + b"}"
     return Event(
-        id=0, at=at, kind="call", object=CallId(message.id), action=channel,
-        note=note.decode("utf-8", "replace"), network=place[0], run_id=message.run_id,
-    )  # fmt: skip
+        id=0,
+        at=at,
+        kind="call",
+        object=CallId(message.id),
+        action=channel,
+        note=note.decode("utf-8", "replace"),
+        network=place[0],
+        run_id=message.run_id,
+    )

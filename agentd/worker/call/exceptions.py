@@ -26,9 +26,9 @@ def classes_of(kind: str) -> tuple[str, ...]:
     >>> classes_of("ConnectionRefusedError")[:3]
     ('builtins.ConnectionRefusedError', 'builtins.ConnectionError', 'builtins.OSError')
     """
-    found = getattr(builtins, _BUILTIN.get(kind, kind), None)
-    if isinstance(found, type) and issubclass(found, BaseException):
-        return tuple(f"builtins.{cls.__name__}" for cls in found.__mro__[:-1])
+    exception = getattr(builtins, _BUILTIN.get(kind, kind), None)
+    if isinstance(exception, type) and issubclass(exception, BaseException):
+        return tuple(f"builtins.{cls.__name__}" for cls in exception.__mro__[:-1])
     return () if kind in _NO_EXCEPTIONS else classes_of("Exception")
 
 
@@ -36,7 +36,8 @@ def is_covered(kind: str, classes: Sequence[str], names: Sequence[str]) -> bool:
     """Return whether one of `names` is the type of a failure or a class of its exception.
 
     `classes` are full names, such as `requests.exceptions.ConnectionError`. A name without a module
-    means any class of that name, and the package may stand for its module: `requests.ConnectionError`.
+    means any class of that name, and the package may stand for its module:
+    `requests.ConnectionError`.
     """
     known = {kind}
     for full_name in classes:

@@ -1,4 +1,4 @@
-"""Adds the cause to the message of a failure, where the worker knows what the exception does not tell. Pure."""
+"""Adds the cause to a failure's message, where the worker knows more than the exception. Pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from flowctl.model.networks.flow import Socket
 
 
 def with_hint(failure: Failure, message: Message, socket: Socket) -> Failure:
-    """Return a failure that explains why `context.due_at` is None, if the function has stumbled over that."""
+    """Return a failure that explains why `context.due_at` is None, if that has caused it."""
     if message.due or "NoneType" not in failure.message or "due_at" not in failure.traceback:
         return failure
     hint = "context.due_at is None, because no schedule started this run"

@@ -1,4 +1,4 @@
-"""Completed joins and gathers whose last call does not run the function, but sends other calls. Pure."""
+"""Completed joins and gathers whose last call sends other calls instead of running. Pure."""
 
 from __future__ import annotations
 
@@ -58,12 +58,12 @@ def incomplete_gather(route: CallRoute, sender: Message, tickets: Tickets) -> li
 def calls_of_fork(
     route: CallRoute, sender: Message, arrived: Arrival, slots: Sequence[Slot]
 ) -> list[Outgoing] | None:
-    """Return the inputs and absences that follow from the values of a fork; None if they are one call."""
+    """Return the inputs and absences following from a fork's values; None if they are one call."""
     tickets = {
         id(slot): Tickets.of(route.collectors, route.queue, slot.message.gathers) for slot in slots
     }
-    own = [tickets[id(slot)].carried.get(route.socket.id) for slot in slots]
-    positions = [position_of(ticket) if ticket else () for ticket in own]
+    socket_tickets = [tickets[id(slot)].carried.get(route.socket.id) for slot in slots]
+    positions = [position_of(ticket) if ticket else () for ticket in socket_tickets]
     pairings = pair(list(zip(positions, slots, strict=True)), arrived.needs)
     absences = [slot for slot in slots if slot.message.content_type == ABSENT]
     has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)
@@ -82,7 +82,7 @@ def calls_of_fork(
 
 
 def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterable[Tickets]:
-    """Yield the tickets of each pairing; those of a value that several use are divided among them."""
+    """Yield each pairing's tickets; those of a value that several use are divided among them."""
     uses = Counter(id(slot) for pairing in pairings for slot in pairing.values)
     given: Counter[int] = Counter()
     for pairing in pairings:
@@ -90,7 +90,9 @@ def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterabl
         for key in map(id, pairing.values):
             carried = tickets[key].carried.items()
             parts.append(
-                tickets[key].holding({n: branch(own, given[key], uses[key]) for n, own in carried})
+                tickets[key].holding(
+                    {n: branch(ticket, given[key], uses[key]) for n, ticket in carried}
+                )
             )
             given[key] += 1
         yield unite(parts)
@@ -99,7 +101,7 @@ def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterabl
 def _inputs(
     route: CallRoute, sender: Message, pairing: Pairing, number: int, scatters: tuple[Gather, ...]
 ) -> list[Outgoing]:
-    """Return the message that runs the function with some values, or fails; none if they are skipped."""
+    """Return the message that runs the function with some values, or fails; none if skipped."""
     if pairing.problem:
         value = notice_value(pairing.problem)
     elif not pairing.runs:

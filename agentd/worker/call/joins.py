@@ -49,7 +49,10 @@ from flowctl.model.states import CallStatus
 
 
 def is_join(item: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argument]]) -> bool:
-    """Return whether the call only contributes a value to a join; `arguments_of` returns those of its task."""
+    """Return whether the call only contributes a value to a join.
+
+    `arguments_of` returns those of its task.
+    """
     message = item.message
     if message.content_type == ABSENT:
         return _own_ticket(item, arguments_of(item)) is not None
@@ -88,10 +91,12 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     """
     if item.route.inbound is None and is_gathered_value(item.message):
         raise Malformed(
-            f"it is one value of a list, and no plug gathers that list into {item.route.socket.name}"
+            "it is one value of a list, and no plug gathers that list into "
+            f"{item.route.socket.name}"
         )
-    if found := _own_ticket(item, arguments):
-        return _collected_arrival(item, *found, arguments)
+    if awaited := _own_ticket(item, arguments):
+        collector, tickets = awaited
+        return _collected_arrival(item, collector, tickets, arguments)
     if gathers := _gathers(item):
         raise Malformed(
             f"the message does not descend from {gathers}, which this plug gathers"
@@ -148,7 +153,7 @@ def _check_complete(needed: Sequence[str], given: Sequence[str]) -> None:
 
 
 def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
-    """Set the input and the tickets of a call to those of the values of its completed join, or set `forwarded`."""
+    """Give a call the input and tickets of its completed join's values, or set `forwarded`."""
     route = item.route
     tickets = tickets_of_values(route.collectors, route.socket.name, route.queue, slots)
     if arrived.mode == "latest":
@@ -187,8 +192,8 @@ def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:
     """Return the tickets of a call of `latest`: its other values have returned theirs."""
     names = tickets.collectors.by_name
     late = {name: late_ticket(names[name], item.message.id) for name in tickets.carried}
-    own = item.route.tickets(item.message)
-    return own.holding(late | own.carried)
+    of_message = item.route.tickets(item.message)
+    return of_message.holding(late | of_message.carried)
 
 
 def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
@@ -209,19 +214,19 @@ def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
 
 
 def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
-    """Yield the other messages whose senders wait; of other runs only if a field has matched them."""
-    mine = item.message
+    """Yield the other messages whose senders wait; of other runs only if a field matched them."""
+    last = item.message
     is_matched = item.route.socket.spec.join.field
     for message in (slot.message for slot in slots):
-        is_related = is_matched or message.run_id == mine.run_id
-        if message.reply_to and message.id != mine.id and is_related:
+        is_related = is_matched or message.run_id == last.run_id
+        if message.reply_to and message.id != last.id and is_related:
             yield message
 
 
 def _own_ticket(
     item: ActiveCall, arguments: Sequence[Argument]
 ) -> tuple[Collector, Tickets] | None:
-    """Return the gather or join that waits for the message, if any does, and all tickets of the message."""
+    """Return the gather or join that waits for the message, if any, and all of its tickets."""
     route = item.route
     if not (item.message.gathers and route.own_collectors):
         return None
@@ -243,7 +248,7 @@ def _has_all_plugs(route: CallRoute, arguments: Sequence[Argument]) -> bool:
 def _collected_arrival(
     item: ActiveCall, collector: Collector, tickets: Tickets, arguments: Sequence[Argument]
 ) -> Arrival:
-    """Return the arrival of a value with a ticket; a gather has `needs` only if its list is joined."""
+    """Return the arrival of a value with a ticket; a gather has `needs` only if it is joined."""
     route = item.route
     message = item.message
     argument = _argument(item) if route.inbound or message.content_type != ABSENT else ""

@@ -1,7 +1,8 @@
-"""Replaces secrets, passwords in URLs and the links of approvals in printed text and error messages.
+"""Replaces secrets, passwords in URLs and approval links in printed text and error messages.
 
-Masked are the values as they are, as Python and JSON write them between quotes, and the single lines
-of values with several lines. Other forms, such as base64 or a part of a value, are not recognised.
+Masked are the values as they are, as Python and JSON write them between quotes, and the single
+lines of values with several lines. Other forms, such as base64 or a part of a value, are not
+recognised.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ class Mask:
         return MASK + text[size:] if size else text
 
     def split(self, text: str) -> tuple[str, str]:
-        """Return the masked beginning of a text, and the rest that may be the beginning of a value."""
+        """Return the masked beginning of a text, and the rest, which may begin a value."""
         begin = self._begin_of_value(text, 0)
         if begin == len(text):
             return self._hide_values(text), ""
@@ -89,13 +90,13 @@ class Mask:
 
     def _begin_of_value(self, text: str, start: int) -> int:
         """Return where the first value begins that the end of the text cuts off, or the end."""
-        found = len(text)
+        earliest = len(text)
         for secret in self._texts:
-            place = text.find(secret[0], max(start, len(text) - len(secret) + 1), found)
+            place = text.find(secret[0], max(start, len(text) - len(secret) + 1), earliest)
             while place >= 0 and not secret.startswith(text[place:]):
-                place = text.find(secret[0], place + 1, found)
-            found = place if place >= 0 else found
-        return found
+                place = text.find(secret[0], place + 1, earliest)
+            earliest = place if place >= 0 else earliest
+        return earliest
 
 
 class MaskedStream:
@@ -130,7 +131,10 @@ class MaskedStream:
         return _hide_url_passwords(shown)
 
     def finish(self, *, is_cut: bool = False) -> str:
-        """Return the text that was held back, at the end of the stream; `is_cut` if more text is missing."""
+        """Return the text that was held back, at the end of the stream.
+
+        `is_cut` means that more text is missing.
+        """
         link = self._link
         self._link = ""
         shown = self._take(link)

@@ -1,7 +1,7 @@
 """The partitions of a call: what is stored for a socket with `limit`, `fair` or `debounce`. Pure.
 
-A call whose input lacks the field of a limit or of `fair` is in the partition without a name, with all others that
-lack it. It is not debounced: such values may have nothing in common.
+A call whose input lacks the field of a limit or of `fair` is in the partition without a name, with
+all others that lack it. It is not debounced: such values may have nothing in common.
 """
 
 from __future__ import annotations
@@ -44,14 +44,24 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
         partition = limited
         due_at = message.expires
     return HeldCall(
-        message=message, socket=route.socket.queue, queue=route.queue, reason=reason,
-        since=call.received_at, partition=partition, due_at=due_at,
-        limit_name=spec.limit_name(route.socket.queue), limit_partition=limited, fair_partition=fair,
-    )  # fmt: skip
+        message=message,
+        socket=route.socket.queue,
+        queue=route.queue,
+        reason=reason,
+        since=call.received_at,
+        partition=partition,
+        due_at=due_at,
+        limit_name=spec.limit_name(route.socket.queue),
+        limit_partition=limited,
+        fair_partition=fair,
+    )
 
 
 def _with_ttl(call: ActiveCall) -> Message:
-    """Return the message of a call, which expires after the `ttl` of its plug; a debounce does not count."""
+    """Return the message of a call, which expires after the `ttl` of its plug.
+
+    A debounce does not count.
+    """
     message = call.message
     plug = call.route.inbound
     debounce = call.route.socket.spec.debounce
@@ -65,7 +75,10 @@ def _with_ttl(call: ActiveCall) -> Message:
 
 
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
-    """Return whether debounce applies. A repeat would supersede later values; a canvas or gather needs each call."""
+    """Return whether debounce applies.
+
+    A repeat would supersede later values; a canvas or gather needs each call.
+    """
     message = call.message
     tickets = call.route.tickets(message, call.gathers)
     collectors = (tickets.collectors.by_name[name] for name in tickets.carried)
@@ -75,11 +88,13 @@ def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
 
 
 def add_place(call: ActiveCall, finished: Finished) -> Finished:
-    """Let the commit of a call free its place, or keep it for the retry if its partition has an order."""
+    """Let a call's commit free its place, or keep it for the retry if its partition is ordered."""
     finished.place = call.place
     limit = call.route.socket.spec.limit
     if finished.call.status is CallStatus.RETRYING and limit and limit.concurrency == 1:
         sent = finished.outgoing
-        finished.retry = next(each for each in sent if each.message.id == call.message.id)
-        finished.outgoing = tuple(each for each in sent if each is not finished.retry)
+        finished.retry = next(
+            outgoing for outgoing in sent if outgoing.message.id == call.message.id
+        )
+        finished.outgoing = tuple(outgoing for outgoing in sent if outgoing is not finished.retry)
     return finished

@@ -13,14 +13,16 @@ from flowctl.system.backoff import Backoff
 
 CRASH_ATTEMPTS = 3
 """Number of times that a call may crash its executor before it fails."""
-_JITTER, _MAX_JITTER = 0.25, 0.5
-"""Largest share, and most seconds, added to a delay, so that calls that failed together are retried apart."""
+_JITTER = 0.25
+"""Largest share added to a delay, so that calls that failed together are retried apart."""
+_MAX_JITTER = 0.5
+"""Most seconds added in this way."""
 _FINAL = frozenset({"malformed", "schema", "rejected"})
 """Failures that another attempt would repeat."""
 _CRASHES = frozenset({"killed", "memory"})
 _RETRY, _FAIL = (f"{attempts.__name__}.{name}" for name in ("Retry", "Fail"))
 _LONGEST_WAIT = 86400.0
-"""Most seconds that `retry_after` adds for other exceptions than `Retry`: a server may have chosen them."""
+"""Most seconds that `retry_after` adds for exceptions other than `Retry`: a server may set them."""
 
 
 def next_attempt(

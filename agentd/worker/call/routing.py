@@ -1,9 +1,9 @@
 """What follows from the outcome of a call: its record, its outputs and their queues. Pure.
 
 A result goes to all result plugs of its socket. A failure, after its retries, goes to all error
-plugs; without error plugs of its network the message goes to the dead letters of the socket, with the
-reason. A cancelled call sends nothing. Ids of outputs derive from the call, so repeating a commit sends the
-same ids.
+plugs; without error plugs of its network the message goes to the dead letters of the socket, with
+the reason. A cancelled call sends nothing. Ids of outputs derive from the call, so repeating a
+commit sends the same ids.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class CallEnd(msgspec.Struct):
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
-    """The calls that the function sent; after a failure, only the tasks of Celery and Django leave."""
+    """The calls that the function sent; after a failure, only Celery and Django tasks leave."""
     collected: Collected = NONE_COLLECTED
     """The sends that its executor has counted; the frame of a failure does not contain them."""
     retry: Send | None = None
@@ -155,13 +155,19 @@ class CallRoute:
 
     @cached_property
     def delayed_targets(self) -> dict[str, str]:
-        """The sockets of this network that plugs with a delay lead to, by queue; none unless calls are recorded."""
+        """The sockets of this network that plugs with a delay lead to, by queue.
+
+        There are none unless calls are recorded.
+        """
         plugs = self.outbound if self.processor.spec.track == "all" else ()
         ends = {p.queue: target_place(p.network, p.spec) for p in plugs if p.spec.delay}
         return {queue: name for queue, (network, name) in ends.items() if network == self.network}
 
     def tickets(self, message: Message, joined: tuple[Gather, ...] | None = None) -> Tickets:
-        """Return the tickets of a call; `joined` are those of its values if it has completed a join or gather."""
+        """Return the tickets of a call.
+
+        `joined` are those of its values if it has completed a join or gather.
+        """
         if joined is not None:
             return Tickets.of(self.collectors, self.socket.queue, joined)
         tickets = Tickets.of(self.collectors, self.queue, message.gathers)
@@ -172,7 +178,11 @@ class CallRoute:
     @cached_property
     def own_collectors(self) -> list[str]:
         """The gathers and the join at the socket."""
-        return [it.name for it in self.collectors.by_name.values() if it.socket == self.socket.name]
+        return [
+            collector.name
+            for collector in self.collectors.by_name.values()
+            if collector.socket == self.socket.name
+        ]
 
     @cached_property
     def plug_names(self) -> list[str]:
@@ -247,15 +257,15 @@ def _route(
 def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
     """Add the calls that the function sent to a commit; raises NoTarget."""
     sends = _leaving(outcome)
-    found = sent_calls(
+    calls = sent_calls(
         message, sends, route.network, route.queues, outcome.finished_at, names=route.names
     )
-    finished.sent += tuple(call for call, _ in found)
-    finished.outgoing += tuple(outgoing for _, outgoing in found)
+    finished.sent += tuple(call for call, _ in calls)
+    finished.outgoing += tuple(outgoing for _, outgoing in calls)
     finished.may_repeat = any(send.task_id for send in sends)
     if finished.may_repeat:
-        finished.further_calls = further_calls(sends, found, route.network)
-    outputs = finished.call.outputs + len(found)
+        finished.further_calls = further_calls(sends, calls, route.network)
+    outputs = finished.call.outputs + len(calls)
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 
 
@@ -293,7 +303,7 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
 def forward(
     route: CallRoute, message: Message, outgoing: Sequence[Outgoing], at: datetime
 ) -> Finished:
-    """Return what is committed for a call that only sends absences, or the inputs of other calls of its socket."""
+    """Return the commit of a call that only sends absences, or inputs of its socket's calls."""
     if any(sent.message.content_type != ABSENT for sent in outgoing):
         call = _call(route, message, CallStatus.JOINED, at, None, outputs=len(outgoing))
     else:
@@ -318,15 +328,23 @@ def _route_success(
 
 
 def _delayed_calls(route: CallRoute, sent: Sequence[Outgoing]) -> tuple[Call, ...]:
-    """Return records for the messages that plugs delay, so that their run shows them and lasts until they end."""
+    """Return records for the messages that plugs delay.
+
+    With them, their run shows them and lasts until they end.
+    """
     return tuple(
         call_of(
-            outgoing.message, network=route.network, socket=socket, status=CallStatus.QUEUED,
-            worker="", agent="", outputs=0,
+            outgoing.message,
+            network=route.network,
+            socket=socket,
+            status=CallStatus.QUEUED,
+            worker="",
+            agent="",
+            outputs=0,
         )
         for outgoing in sent
         if outgoing.delay and (socket := route.delayed_targets.get(outgoing.queue))
-    )  # fmt: skip
+    )
 
 
 def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgoing]:
@@ -337,21 +355,23 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     if not route.collectors.by_name:
         scatters = message.gathers if outcome.gathers is None else outcome.gathers
         by_output = _send(route, message, plugs, outputs, outcome, scatters)
-        return [sent for some in by_output for sent in some]
+        return [sent for messages in by_output for sent in messages]
     tickets = route.tickets(message, outcome.gathers)
     by_output = _send(route, message, plugs, outputs, outcome, tickets.scatters)
     if not outcome.scatter:
-        return send_once(tickets, message, [sent for some in by_output for sent in some])
+        return send_once(tickets, message, [sent for messages in by_output for sent in messages])
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
     forking = forking_plugs(route.collectors, route.socket.id, chosen)
-    is_directed = any(own.plug and accepts(plug, own, None) for plug in forking for own in outputs)
+    is_directed = any(
+        output.plug and accepts(plug, output, None) for plug in forking for output in outputs
+    )
     scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
-    found = [
+    scattered = [
         sent
-        for index, some in enumerate(by_output)
-        for sent in scatter.value(index, len(outputs), some)
+        for index, messages in enumerate(by_output)
+        for sent in scatter.value(index, len(outputs), messages)
     ]
-    return found + (scatter.surplus() if outputs else scatter.end(0))
+    return scattered + (scatter.surplus() if outputs else scatter.end(0))
 
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
@@ -388,11 +408,11 @@ def _send(
         scatters = ()
     has_positions = outcome.scatter and not route.collectors.gathers_of(source.id)
     has_positions = has_positions and sum(map(bool, numbers)) == 1
-    for plug, mine in zip(plugs, numbers, strict=True):
-        for index, number in enumerate(mine):
+    for plug, accepted in zip(plugs, numbers, strict=True):
+        for index, number in enumerate(accepted):
             gathers = scatters
             if has_positions:
-                gathers += (Gather(source.name, message.id, index, len(mine), source.id),)
+                gathers += (Gather(source.name, message.id, index, len(accepted), source.id),)
             child = child_message(plug, message, index, outputs[number], gathers)
             sent[number].append(over_plug(plug, child, outcome.finished_at))
     return sent
@@ -496,8 +516,8 @@ def _with_joined_tickets(
     if joined is None:
         return message
     carried = Tickets.of(route.collectors, route.queue, message.gathers).carried
-    own = (carried[name] for name in route.own_collectors if name in carried)
-    return msgspec.structs.replace(message, gathers=(*joined, *own))
+    of_socket = (carried[name] for name in route.own_collectors if name in carried)
+    return msgspec.structs.replace(message, gathers=(*joined, *of_socket))
 
 
 def is_part(route: CallRoute, message: Message) -> bool:
@@ -531,7 +551,10 @@ def _route_cancellation(
 def _route_rejection(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished:
-    """Close a call that a person rejected as a cancelled one; its result is for the plugs with `on: reject`."""
+    """Close a call that a person rejected as a cancelled one.
+
+    Its result is for the plugs with `on: reject`.
+    """
     finished = _route_cancellation(route, message, outcome, received_at)
     finished.outgoing = tuple(_outputs(route, message, outcome))
     finished.sent = ()
@@ -598,9 +621,15 @@ def waiting_record(route: CallRoute, message: Message, *, received_at: datetime)
 def call_event(call: Call, action: str, note: str, at: datetime) -> Event:
     """Return an event of a call."""
     return Event(
-        id=0, at=at, kind="call", object=call.id, action=action, note=note,
-        network=call.network, run_id=call.run_id,
-    )  # fmt: skip
+        id=0,
+        at=at,
+        kind="call",
+        object=call.id,
+        action=action,
+        note=note,
+        network=call.network,
+        run_id=call.run_id,
+    )
 
 
 def _summary(failure: Failure | None) -> str:

@@ -69,13 +69,13 @@ def sent_calls(
 ) -> list[tuple[Call, Outgoing]]:
     """Return the record and the message of each send; `queues` are those of the network's sockets.
 
-    Queues are never taken from the executor, so that code reaches only its network. Without a parent,
-    each message starts a run.
+    Queues are never taken from the executor, so that code reaches only its network. Without a
+    parent, each message starts a run.
 
     Raises:
         NoTarget: the network has no such socket.
     """
-    found: dict[CallId, tuple[Call, Outgoing]] = {}
+    calls: dict[CallId, tuple[Call, Outgoing]] = {}
     parent_id = parent.id if parent else ""
     for index, send in enumerate(sends):
         # Celery and Django choose among the present queues.
@@ -91,7 +91,7 @@ def sent_calls(
             if send.task_id
             else sent_id(parent_id, send.nonce or index, scope, send.key)
         )
-        if send.task_id and (send.is_repeat or call_id == parent_id or call_id in found):
+        if send.task_id and (send.is_repeat or call_id == parent_id or call_id in calls):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
         make = parent.child if parent else Message.first
         message = make(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
@@ -105,30 +105,35 @@ def sent_calls(
                 message, priority=send.priority or message.priority, expires=expires
             )
         record = call_of(
-            message, network=network, socket=socket, status=CallStatus.QUEUED,
-            worker="", agent="", outputs=0,
-        )  # fmt: skip
-        found.setdefault(
+            message,
+            network=network,
+            socket=socket,
+            status=CallStatus.QUEUED,
+            worker="",
+            agent="",
+            outputs=0,
+        )
+        calls.setdefault(
             call_id, (record, Outgoing(queue=QueueName(queue), message=message, delay=send.delay))
         )
-    return list(found.values())
+    return list(calls.values())
 
 
 def further_calls(
-    sends: Sends, found: Sequence[tuple[Call, Outgoing]], network: str
+    sends: Sends, calls: Sequence[tuple[Call, Outgoing]], network: str
 ) -> tuple[tuple[str, str], ...]:
     """Return `Finished.further_calls` for the result of `sent_calls`."""
-    pairs = zip(sends, found, strict=False)  # only sends with keys are merged; tasks have none
+    pairs = zip(sends, calls, strict=False)  # only sends with keys are merged; tasks have none
     ids = (
         (own_call_id(network, send.task_id), call.id) for send, (call, _) in pairs if send.task_id
     )
-    return tuple((own, id_) for own, id_ in ids if own != id_)
+    return tuple((derived_id, id_) for derived_id, id_ in ids if derived_id != id_)
 
 
 def next_input(
     attempt: Message, send: Send, network: str, queues: Mapping[str, str]
 ) -> tuple[str, Message]:
-    """Return the queue and the message of an attempt that the function has sent; raises NoTarget."""
+    """Return the queue and message of an attempt that the function has sent; raises NoTarget."""
     body = send.arguments.encode()
     priority = send.priority or attempt.priority
     return queues[target_of(send, network, queues)], structs.replace(
@@ -148,8 +153,9 @@ def target_of(send: Send, network: str, queues: Mapping[str, str]) -> str:
         return socket
     if send.task_id:
         setting = "QUEUES" if send.is_of_django else "task_queues or task_routes"
+        queue = processor_of(SocketName(send.socket))
         raise NoTarget(
-            f'cannot send to the queue "{processor_of(SocketName(send.socket))}": it is not applied in network '
+            f'cannot send to the queue "{queue}": it is not applied in network '
             f"{network}; name it in {setting}, apply the app again, and retry this call"
         )
     near = nearest(socket, list(queues))

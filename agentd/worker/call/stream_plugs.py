@@ -52,12 +52,12 @@ class StreamPlugs:
         """Return the messages for values from a position on."""
         sent = []
         for position, value in enumerate(values, start):
-            own = [
+            of_value = [
                 self._send(plug, position, value)
                 for plug in self.plugs
                 if accepts(plug, value, value.routes)
             ]
-            sent += self._scatter.value(position, UNKNOWN_TOTAL, own)
+            sent += self._scatter.value(position, UNKNOWN_TOTAL, of_value)
         return sent
 
     def end(self, total: int) -> list[Outgoing]:
@@ -67,8 +67,8 @@ class StreamPlugs:
     def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
         message = self._message
         socket = self._socket
-        own = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)
-        scatters = (own,) if self._has_positions else ()
+        gather = Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id)
+        scatters = (gather,) if self._has_positions else ()
         # Releases up to 0.5.0 used number 0 for the absence of a failed call.
         child = child_message(plug, message, position + 1, value, scatters)
         return over_plug(plug, child, self._now)

@@ -1,7 +1,8 @@
 """Streams: calls whose values leave when they are yielded. Pure.
 
-A value is identified by its position. So are its messages and its index in a gather. An attempt that follows
-another drops as many values as have left, and continues only if their checksum is the same.
+A value is identified by its position. So are its messages and its index in a gather. An attempt
+that follows another drops as many values as have left, and continues only if their checksum is the
+same.
 """
 
 from __future__ import annotations
@@ -63,12 +64,12 @@ def _checksum(before: bytes, value: CallOutput, contents: Mapping[str, str]) -> 
 
 
 class Stream:
-    """The values of one attempt. The worker's main thread adds them, and the committer's takes them."""
+    """The values of one attempt, added by the worker's main thread and taken by the committer's."""
 
     def __init__(self) -> None:
         self.values: list[StreamValue] = []
         self.unstored: list[str] = []
-        """The IDs of their large values that are not in the store yet; these hold back all later values."""
+        """IDs of their large values that are not stored yet; these hold back all later values."""
         self.contents: dict[str, str] = {}
         """The checksums of those that are stored."""
         self.progress: Progress | None = None
@@ -123,10 +124,12 @@ class Stream:
 
     def stored_values(self) -> list[StreamValue]:
         """Return the first values, as far as they may leave."""
-        values, waiting = self.values[:], set(self.unstored)  # in this order, for the other thread
+        # In this order, for the other thread.
+        values = self.values[:]
+        waiting = set(self.unstored)
         if not waiting:
             return values
-        return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item.output.body)), values))
+        return list(takewhile(lambda value: waiting.isdisjoint(ids_in(value.output.body)), values))
 
     def advance(self, values: Sequence[StreamValue], progress: Progress, sent: int) -> None:
         """Remove the first values, which are committed."""
@@ -134,9 +137,10 @@ class Stream:
         self.sent = sent
         self.counted = max(self.counted, progress.position)
         del self.values[: len(values)]
-        for value in values if self.contents else ():
-            for value_id in ids_in(value.output.body):
-                self.contents.pop(value_id, None)
+        if self.contents:
+            for value in values:
+                for value_id in ids_in(value.output.body):
+                    self.contents.pop(value_id, None)
 
     def resume(self, portions: int, now: float) -> None:
         """Let the executor send so many further portions."""

@@ -12,7 +12,10 @@ from flowctl.model.networks.flow import Argument
 
 
 def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRow]:
-    """Return the tags of a message and of its input; `arguments` are those of its task, if that is loaded."""
+    """Return the tags of a message and of its input.
+
+    `arguments` are those of its task, if that is loaded.
+    """
     message = call.message
     socket = call.route.socket
     rows = given_rows(message, socket.network, socket.name) if message.tags else []
@@ -25,5 +28,5 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
 def sent_tags(finished: Finished) -> list[TagRow]:
     """Return the tags that a function gave to its sends, which may wait long for their workers."""
     call = finished.call
-    sent = (item.message for item in finished.outgoing if item.message.tags)
+    sent = (outgoing.message for outgoing in finished.outgoing if outgoing.message.tags)
     return [row for message in sent for row in given_rows(message, call.network, call.socket)]

@@ -1,4 +1,4 @@
-"""Stores the calls that arrive at approvals, or ends them by their decisions; also for local runs."""
+"""Stores calls that arrive at approvals, or ends them by their decisions; also in local runs."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     decided = []
     for call, _ in holds:
-        if found := arrived.decided.get(call.message.id):
-            decision, first_received_at, requests = found
+        if decision_record := arrived.decided.get(call.message.id):
+            decision, first_received_at, requests = decision_record
             call.received_at = first_received_at or call.received_at
             # A repeat of its key may be ahead of the released message, with another value.
             recorded = shown.get(call.message.id)

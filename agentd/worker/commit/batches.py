@@ -44,8 +44,10 @@ class Commit(Struct):
 
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
-    outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
-    outcome.version, outcome.collected = item.version, item.collected
+    outcome.gathers = item.gathers
+    outcome.is_stream = item.stream is not None
+    outcome.version = item.version
+    outcome.collected = item.collected
     # A call may also fail while its outcome is routed.
     outcome.input = given = item.whole_input() if item.parts or item.named else item.input
     if outcome.failure and must_run_again(item, outcome):
@@ -77,7 +79,10 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
 
 
 def _report_dropped(item: ActiveCall, finished: Finished, at: datetime) -> None:
-    """Add the sends that earlier starts of the attempt have dropped; log all, as `track` may exclude the call."""
+    """Add the sends that earlier starts of the attempt have dropped.
+
+    All dropped sends are logged, as `track` may exclude the call.
+    """
     call = finished.call
     finished.events = (*(sends.event(call, at) for sends in item.dropped), *finished.events)
     for event in finished.events:
@@ -113,9 +118,14 @@ def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
     for item, seconds in early:
         route = item.route
         call = call_of(
-            item.message, network=route.network, socket=route.socket.name,
-            status=CallStatus.QUEUED, worker="", agent="", outputs=0,
-        )  # fmt: skip
+            item.message,
+            network=route.network,
+            socket=route.socket.name,
+            status=CallStatus.QUEUED,
+            worker="",
+            agent="",
+            outputs=0,
+        )
         later = Outgoing(queue=route.queue, message=item.message, delay=seconds)
         is_tracked = route.processor.spec.track == "all"
         commits.append(Commit(item, Finished(call=call, outgoing=(later,), record=is_tracked)))
@@ -153,7 +163,7 @@ class CommitterCallbacks:
     run: Callable[[list[ActiveCall]], None]
     """Run these calls, which were looked up, joined or counted."""
     run_step: Callable[[ActiveCall, Outgoing], bool]
-    """Run the step that follows this call as an eager step; return False if it must be published."""
+    """Run the step that follows this call as an eager step; False if it must be published."""
     run_taken: Callable[[list[TakenCall]], None]
     """Run these held calls, whose turn has come."""
     set_intake: Callable[[frozenset[str]], None]

@@ -108,7 +108,10 @@ class Committer:
         )
         self._queue = WorkQueue(control.clock, handlers)
         self.tags: list[TagRow] = []
-        """Tags that are written at the start of the next round; a job would end the lingering of outcomes."""
+        """Tags that are written at the start of the next round.
+
+        A job would end the lingering of outcomes.
+        """
         self._stopping = threading.Event()
         self._has_error = False
         self._thread = threading.Thread(target=self._run, name="keeper", daemon=True)
@@ -175,17 +178,17 @@ class Committer:
         self._queue.add(self._report_reused_keys, calls)
 
     def report_cancelled_keys(self, dropped: Iterable[Message]) -> None:
-        """Report those of these messages that were sent with a key after their calls were cancelled."""
+        """Report those messages that were sent with a key after their calls were cancelled."""
         self._queue.add(self._report_cancelled_keys, dropped)
 
     def lease(self, items: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
-        self._queue.add(self._duplicates.lease, [item.message.id for item in items])
+        self._queue.add(self._duplicates.lease, [call.message.id for call in items])
 
     def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
-        self._queue.add(self._duplicates.release, [item.message.id for item in items])
-        self.give_back([item.place for item in items if item.place])
+        self._queue.add(self._duplicates.release, [call.message.id for call in items])
+        self.give_back([call.place for call in items if call.place])
         if steps := [step.as_repeat() for step in _outbox_entries(items)]:
             self._outputs.publish([OutputBatch([], steps)])
 
@@ -206,7 +209,7 @@ class Committer:
         self._queue.add(self._start, items)
 
     def count_ready(self, queues: Sequence[str]) -> None:
-        """Report which of these queues have ready messages, after the calls that are being looked up."""
+        """Report which of these queues have ready messages, after the pending look-ups."""
         self._queue.add(self._count_ready, queues)
 
     def begin(
@@ -269,7 +272,7 @@ class Committer:
         """Lease the calls whose outputs wait for full queues."""
         late = self._outputs.late()
         try:
-            self._duplicates.lease(item.message.id for batch in late for item in batch.items)
+            self._duplicates.lease(call.message.id for batch in late for call in batch.items)
         except Unavailable as error:
             self._set_error(str(error))
             return
@@ -287,16 +290,19 @@ class Committer:
         reach("worker.committed")
         self._end_leases(commits)
         # Only a recorded call does not run again if its message is redelivered.
-        won, lost, outcomes = [], [], []
+        won = []
+        lost = []
+        outcomes = []
         are_awaited = True
         for commit in commits:
-            item, finished = commit.item, commit.finished
+            call = commit.item
+            finished = commit.finished
             if finished.record and finished.call.id not in committed.won:
-                lost.append(item)
+                lost.append(call)
                 continue
             won.append(commit)
-            if is_awaited := item.is_awaited:
-                outcomes += replies_of(item, finished, took)
+            if is_awaited := call.is_awaited:
+                outcomes += replies_of(call, finished, took)
             are_awaited &= is_awaited and finished.record
         batches = self._batches_of(won, committed.next_steps, acks_later=are_awaited)
         self._reply([*outcomes, *committed.answers])
@@ -317,16 +323,17 @@ class Committer:
         silent = OutputBatch([], [], acks_later)
         batches = [silent]
         for commit in won:
-            item, finished = commit.item, commit.finished
+            call = commit.item
+            finished = commit.finished
             steps = next_steps.get(finished.call.id, ())
-            if not (finished.outgoing or steps or item.stream):
-                silent.items.append(item)
+            if not (finished.outgoing or steps or call.stream):
+                silent.items.append(call)
                 continue
             outgoing = self._without_timers(finished.outgoing)
             is_single = len(won) == len(steps) == 1 and not outgoing
-            if not (is_single and self._callbacks.run_step(item, steps[0])):
+            if not (is_single and self._callbacks.run_step(call, steps[0])):
                 outgoing += steps
-            batches.append(OutputBatch([item], outgoing, acks_later))
+            batches.append(OutputBatch([call], outgoing, acks_later))
         return batches if silent.items else batches[1:]
 
     def _end_leases(self, commits: list[Commit]) -> None:
@@ -343,7 +350,8 @@ class Committer:
         return record(self._control, commits, sent)
 
     def _commit_values(self, items: list[ActiveCall]) -> None:
-        assignment, sent = self._callbacks.assignment(), self._queue.take_sent()
+        assignment = self._callbacks.assignment()
+        sent = self._queue.take_sent()
         try:
             done = commit_values(self._control, assignment, items, sent)
         except Unavailable:
@@ -366,21 +374,21 @@ class Committer:
         serve(Serving(self._control, publish, self._callbacks.assignment()), requests)
 
     def _publish_each(
-        self, items: Sequence[ActiveCall], outgoing: Mapping[CallId, list[Outgoing]]
+        self, calls: Sequence[ActiveCall], outgoing: Mapping[CallId, list[Outgoing]]
     ) -> None:
         """Acknowledge each call after its own messages."""
-        batches = [OutputBatch([item], outgoing.get(item.message.id, [])) for item in items]
+        batches = [OutputBatch([call], outgoing.get(call.message.id, [])) for call in calls]
         self._outputs.publish(batches)
 
     def _without_timers(self, committed: Sequence[Outgoing]) -> list[Outgoing]:
-        """Return the messages to publish now; the commit has stored those with a delay as timers."""
+        """Return the messages to publish now; the commit has stored the delayed ones as timers."""
         undelayed = [message for message in committed if not message.delay]
         if len(undelayed) < len(committed):
             self._timers.expect(message.delay for message in committed if message.delay)
         return undelayed
 
-    def _look_up(self, items: list[ActiveCall]) -> None:
-        verdict = self._duplicates.judge(items)
+    def _look_up(self, calls: list[ActiveCall]) -> None:
+        verdict = self._duplicates.judge(calls)
         check_keys(self._control, verdict.run, verdict.ended)
         self._held.end(verdict.ended)
         self._run_unless_fatal(verdict.run)
@@ -408,37 +416,40 @@ class Committer:
         joins = self._control.store.traffic.joins
         arrived = joins.arrive([arrival for _, arrival in arrivals])
         continuations = joins.continuations(new for _, new in arrivals if not arrived[new.call.id])
-        stored, ready = [], []
-        for item, arrival in arrivals:
+        stored = []
+        ready = []
+        for call, arrival in arrivals:
             slots = arrived[arrival.call.id]
             if slots is None:
-                stored.append(item)
+                stored.append(call)
             else:
-                complete(item, arrival, slots)
-                ready.append(item)
+                complete(call, arrival, slots)
+                ready.append(call)
         reach("worker.joined")
         if stored:
             self._held.end(stored)
             self._acknowledge([OutputBatch(stored, [])])
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
             self._outputs.publish([OutputBatch([], continuations)])
-        self._run_unless_fatal([item for item in ready if not _is_doubted(item)])
-        self._look_up([item for item in ready if _is_doubted(item)])
+        self._run_unless_fatal([call for call in ready if not _is_doubted(call)])
+        self._look_up([call for call in ready if _is_doubted(call)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
-        record_keyed_tags(self._control, (item for item, _ in holds))
-        check_held_keys(self._control, (item for item, _ in holds))
+        record_keyed_tags(self._control, (call for call, _ in holds))
+        check_held_keys(self._control, (call for call, _ in holds))
         if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
             self._reply(replies_from_record(self._held.hold(limited)))
         approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]
         held, decided = store_approvals(self._control, approvals) if approvals else ([], [])
         reach("worker.held")
         ended = {id(commit.item) for commit in decided}
-        items = [item for item, _ in holds if id(item) not in ended]
-        self._mark_sent(_outbox_entries(items))
-        self._duplicates.release(item.message.id for item in items)
-        requests = {own.held.message.id: self._without_timers(own.outgoing) for own in held}
-        self._publish_each(items, requests)
+        calls = [call for call, _ in holds if id(call) not in ended]
+        self._mark_sent(_outbox_entries(calls))
+        self._duplicates.release(call.message.id for call in calls)
+        requests = {
+            request.held.message.id: self._without_timers(request.outgoing) for request in held
+        }
+        self._publish_each(calls, requests)
         if decided:
             self.commit(decided)
 
@@ -459,26 +470,27 @@ class Committer:
             filled = [queue for queue, depth in depths.items() if depth.ready]
         return filled
 
-    def _run_unless_fatal(self, items: Sequence[ActiveCall]) -> None:
+    def _run_unless_fatal(self, calls: Sequence[ActiveCall]) -> None:
         """Run calls, except those that crashed every worker."""
-        if not items:
+        if not calls:
             return
-        fit, refused = [], []
-        suspects = [item.message.id for item in items if item.suspect]
+        fit = []
+        refused = []
+        suspects = [call.message.id for call in calls if call.suspect]
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
-        for item in items:
-            if failure := crash_loop_failure(item, lost_starts):
-                refused.append((item, failure))
+        for call in calls:
+            if failure := crash_loop_failure(call, lost_starts):
+                refused.append((call, failure))
             else:
-                fit.append(item)
+                fit.append(call)
         if refused:
             self.commit(unrun_commits((), refused, self._control.clock.now()))
         self._callbacks.run(fit)
 
-    def _start(self, items: list[ActiveCall]) -> None:
+    def _start(self, calls: list[ActiveCall]) -> None:
         now = self._control.clock.now()
-        self._control.store.events.add([start_event(item, now) for item in items])
-        self._callbacks.run(items)
+        self._control.store.events.add([start_event(call, now) for call in calls])
+        self._callbacks.run(calls)
 
     def _record_running(self, calls: list[Call]) -> None:
         self._control.store.traffic.recorder.begin(calls)
@@ -487,19 +499,19 @@ class Committer:
     def _claim(self, claims: list[tuple[ActiveCall, Claim]]) -> None:
         self._control.store.traffic.owners.claim([claim for _, claim in claims])
         reach("worker.claimed")
-        self._mark_sent(_outbox_entries(item for item, _ in claims))
-        self._ack([item for item, _ in claims])
+        self._mark_sent(_outbox_entries(call for call, _ in claims))
+        self._ack([call for call, _ in claims])
 
     def _add_events(self, events: list[Event]) -> None:
         self._control.store.events.add(events)
 
     def _acknowledge(self, batches: list[OutputBatch]) -> None:
-        items = [item for batch in batches for item in batch.items]
+        calls = [call for batch in batches for call in batch.items]
         sent = [message for batch in batches if not batch.is_leased for message in batch.outgoing]
         leased = [batch for batch in batches if batch.is_leased]
         if sent or leased:
             reach("worker.published")
-        self._ack(items, later=all(batch.acks_later for batch in batches))
+        self._ack(calls, later=all(batch.acks_later for batch in batches))
         reach("worker.acked")
         if leased:
             self._queue.add(self._end_late, leased)
@@ -508,17 +520,17 @@ class Committer:
         for batch in batches:
             if batch.on_confirmed:
                 batch.on_confirmed()
-        if items:
-            self._callbacks.release(items)
+        if calls:
+            self._callbacks.release(calls)
 
-    def _ack(self, items: list[ActiveCall], *, later: bool = False) -> None:
-        if tags := [tag for item in items for tag in item.take_tags()]:
+    def _ack(self, calls: list[ActiveCall], *, later: bool = False) -> None:
+        if tags := [tag for call in calls for tag in call.take_tags()]:
             (self._consumer.ack_later if later else self._consumer.ack)(tags)
 
     def _end_late(self, batches: Sequence[OutputBatch]) -> None:
         """End leases, after the outbox entries that they protected from the scheduler are gone."""
         self._mark_sent([message for batch in batches for message in batch.outgoing])
-        self._duplicates.release(item.message.id for batch in batches for item in batch.items)
+        self._duplicates.release(call.message.id for batch in batches for call in batch.items)
 
     def _mark_sent(self, sent: list[Outgoing]) -> None:
         if sent:
@@ -546,11 +558,14 @@ class Committer:
             self._callbacks.on_error(why)
 
 
-def _is_doubted(item: ActiveCall) -> bool:
-    """Return whether to look a call up; one that is to be held keeps its order, and is checked when it is stored."""
-    return item.may_be_duplicate and not item.is_to_be_held
+def _is_doubted(call: ActiveCall) -> bool:
+    """Return whether to look a call up.
+
+    One that is to be held keeps its order, and is checked when it is stored.
+    """
+    return call.may_be_duplicate and not call.is_to_be_held
 
 
-def _outbox_entries(items: Iterable[ActiveCall]) -> list[Outgoing]:
+def _outbox_entries(calls: Iterable[ActiveCall]) -> list[Outgoing]:
     """Return the messages of those calls that are eager steps."""
-    return [item.outbox_entry for item in items if item.outbox_entry]
+    return [call.outbox_entry for call in calls if call.outbox_entry]

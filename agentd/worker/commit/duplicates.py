@@ -20,9 +20,11 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 
 LEASE = CLAIM_LEASE.total_seconds()
-"""Seconds after which other workers may run the calls of a worker that does not renew its leases."""
-SOON, LATER = 1.0, 15.0
-"""Delay of a message whose call is leased to another worker: at first, and after a minute."""
+"""Seconds after which other workers may run the calls of a worker that renews no leases."""
+SOON = 1.0
+"""Delay of a message whose call is leased to another worker."""
+LATER = 15.0
+"""The same once the message is a minute old."""
 
 
 @dataclass(slots=True)
@@ -55,32 +57,32 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(items, verdict)
-        mine = self.lease(item.message.id for item in left if item.place is None)
-        mine |= {item.message.id for item in left if item.place}
-        verdict.elsewhere = [item for item in left if item.message.id not in mine]
+        leased = self.lease(call.message.id for call in left if call.place is None)
+        leased |= {call.message.id for call in left if call.place}
+        verdict.elsewhere = [call for call in left if call.message.id not in leased]
         # Their outcome may have been committed just before the lease was acquired.
-        verdict.run = self._filter_unfinished([i for i in left if i.message.id in mine], verdict)
-        self.release(item.message.id for item in verdict.ended)
+        verdict.run = self._filter_unfinished([i for i in left if i.message.id in leased], verdict)
+        self.release(call.message.id for call in verdict.ended)
         return verdict
 
-    def _filter_unfinished(self, items: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
-        if not items:
+    def _filter_unfinished(self, calls: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
+        if not calls:
             return []
-        found = self._control.store.traffic.recorder.known_calls(
-            [item.message.id for item in items]
+        records = self._control.store.traffic.recorder.known_calls(
+            [call.message.id for call in calls]
         )
         left = []
-        for item in items:
-            known = found.get(item.message.id)
-            if known is None or not known.covers(item.message.attempt):
-                _apply_record(item, known)
-                left.append(item)
+        for call in calls:
+            known = records.get(call.message.id)
+            if known is None or not known.covers(call.message.attempt):
+                _apply_record(call, known)
+                left.append(call)
                 continue
-            verdict.ended.append(item)
-            if item.redelivered:  # else there is another delivery, whose worker sends them
+            verdict.ended.append(call)
+            if call.redelivered:  # else there is another delivery, whose worker sends them
                 # Earlier releases left retries in the outbox; the scheduler makes them timers.
                 unsent = [sent.as_repeat() for sent in known.outgoing if not sent.delay]
-                verdict.unsent[item.message.id] = unsent
+                verdict.unsent[call.message.id] = unsent
         return left
 
     def lease(self, ids: Iterable[CallId]) -> set[CallId]:
@@ -88,9 +90,9 @@ class Duplicates:
         call_ids = list(ids)
         if not call_ids:
             return set()
-        mine = self._control.store.traffic.owners.lease(self._worker, call_ids, LEASE)
-        self._leased |= mine
-        return mine
+        leased = self._control.store.traffic.owners.lease(self._worker, call_ids, LEASE)
+        self._leased |= leased
+        return leased
 
     def release(self, ids: Iterable[CallId]) -> None:
         """End the leases of these calls."""
@@ -107,18 +109,20 @@ class Duplicates:
         """Return delayed copies of deliveries whose calls run elsewhere."""
         now = self._control.clock.now()
         return [
-            Outgoing(queue=i.route.queue, message=i.message, delay=_delay(now, i)).as_repeat()
-            for i in items
+            Outgoing(
+                queue=call.route.queue, message=call.message, delay=_delay(now, call)
+            ).as_repeat()
+            for call in items
         ]
 
 
-def _apply_record(item: ActiveCall, known: Known | None) -> None:
+def _apply_record(call: ActiveCall, known: Known | None) -> None:
     """Update a call that runs again from its record."""
     if known is not None:
-        item.is_recorded = known.runs(item.message.attempt)
-        item.suspect |= known.status is CallStatus.RUNNING
+        call.is_recorded = known.runs(call.message.attempt)
+        call.suspect |= known.status is CallStatus.RUNNING
 
 
-def _delay(now: datetime, item: ActiveCall) -> float:
-    sent_at = item.message.sent_at
+def _delay(now: datetime, call: ActiveCall) -> float:
+    sent_at = call.message.sent_at
     return LATER if sent_at and now - sent_at > timedelta(minutes=1) else SOON

@@ -17,7 +17,10 @@ from flowctl.services.control import Control
 def commit_sends(
     control: Control, assignment: Assignment, call: ActiveCall | None, sends: Sends
 ) -> list[Outgoing]:
-    """Record what a running call, or code outside of all calls, has sent; return the messages from the outbox."""
+    """Record what a running call, or code outside of all calls, has sent.
+
+    Return the messages from the outbox.
+    """
     network = assignment.processor.network
     now = control.clock.now()
     parent = call.message if call else None

@@ -1,8 +1,11 @@
-"""Takes held calls from the database while the worker has room for them; used in the committer's thread.
+"""Takes held calls from the database while the worker has room for them.
 
-One worker of a processor at a time consumes the queues of its sockets with partitions, and stores their calls: two
-would store neighbouring messages in any order. This is the *intake*, which has a lease of its own. All workers take
-calls, each under one lease, with which its places end if it dies.
+It is used in the committer's thread.
+
+One worker of a processor at a time consumes the queues of its sockets with partitions, and stores
+their calls: two would store neighbouring messages in any order. This is the *intake*, which has a
+lease of its own. All workers take calls, each under one lease, with which its places end if it
+dies.
 """
 
 from __future__ import annotations
@@ -24,13 +27,18 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.services.control import Control
 
-BUSY_POLL, IDLE_POLL = 0.04, 0.25
-"""Seconds between checks for calls that other workers have made ready: while any are held, and else."""
+BUSY_POLL = 0.04
+"""Seconds between checks for calls that other workers have made ready, while any are held."""
+IDLE_POLL = 0.25
+"""The same while none are held."""
 CHECK_INTERVAL = 1.0
 """Seconds between checks of leases."""
 SHORTEST_PAUSE = 0.005
 SWITCH_INTERVAL = 0.0005
-"""Seconds for which the committer waits for other threads after each of its many statements; Python's default is 5 ms."""
+"""Seconds for which the committer waits for other threads after each of its many statements.
+
+Python's default is 5 ms.
+"""
 HANDOVER = 0.25
 """Seconds for which a former intake may still store or return what it has received."""
 
@@ -46,18 +54,23 @@ class HeldCallFeed:
         set_intake: Callable[[frozenset[str]], None],
         count_unread: Callable[[list[str]], None],
     ) -> None:
-        self._control, self._worker = control, worker
-        self._run, self._set_intake = run, set_intake
+        self._control = control
+        self._worker = worker
+        self._run = run
+        self._set_intake = set_intake
         self._demand = Demand()
         self.is_needed = False
-        """Whether the worker must not end as idle: no message would start another for the held calls."""
+        """Whether the worker must not end as idle: no message would start one for held calls."""
         self.due = inf
         """The monotonic time at which `feed` has something to do without an event."""
         self._assignment: Assignment | None = None
         self._sockets: dict[str, SocketSpec] = {}
         """Those with partitions, and those that still have calls from a removed limit."""
         self._former: set[str] = set()
-        """The sockets that are paused, and those that it had before; calls may have been stored and taken under a former name."""
+        """The sockets that are paused, and those that it had before.
+
+        Calls may have been stored and taken under a former name.
+        """
         self._saturated: Collection[str] = ()
         self._lease = CallId(new_id())
         self._taken: dict[int, Place] = {}
@@ -73,14 +86,21 @@ class HeldCallFeed:
 
     def set_demand(self, demands: Sequence[Demand]) -> None:
         """Follow the last of these."""
-        self._demand, self.due = demands[-1], 0.0
+        self._demand = demands[-1]
+        self.due = 0.0
         for demand in demands:
             self._unread.follow(demand)
 
     def set_unread(self, counts: Sequence[list[str]]) -> None:
-        """Report the queues in which `count_unread` has found messages; those received until then are stored."""
-        mine, now = self._demand.assignment, self._control.clock.monotonic()
-        is_elsewhere = mine is not None and mine.workers > 1 and not self._intake.is_open
+        """Report the queues in which `count_unread` has found messages.
+
+        Those received until then are stored.
+        """
+        assignment = self._demand.assignment
+        now = self._control.clock.monotonic()
+        is_elsewhere = (
+            assignment is not None and assignment.workers > 1 and not self._intake.is_open
+        )
         # A queue at its `max_length` is read only after lower calls have made room.
         filled = [queue for queue in counts[-1] if whole_queue(queue) not in self._lengths]
         self._unread.report(filled, now, is_elsewhere=is_elsewhere)
@@ -89,10 +109,10 @@ class HeldCallFeed:
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
         """Store calls of sockets with partitions; return those that have run already."""
         sockets: dict[str, SocketSpec] = {
-            held.socket: item.route.socket.spec for item, held in holds
+            held.socket: call.route.socket.spec for call, held in holds
         }
-        repeats = [item.message.id for item, _ in holds if item.may_be_duplicate]
-        paused = {held.socket for item, held in holds if item.route.socket.paused}
+        repeats = [call.message.id for call, _ in holds if call.may_be_duplicate]
+        paused = {held.socket for call, held in holds if call.route.socket.paused}
         ended = self._control.store.traffic.partitions.hold(
             sockets, [held for _, held in holds], repeats, paused=paused
         )
@@ -101,7 +121,7 @@ class HeldCallFeed:
         } | self._sockets
         self.is_needed = bool(self._sockets)
         self.due = 0.0
-        return [item for item, _ in holds if item.message.id in ended]
+        return [call for call, _ in holds if call.message.id in ended]
 
     @property
     def has_taken(self) -> bool:
@@ -121,7 +141,7 @@ class HeldCallFeed:
 
     def end(self, items: Sequence[ActiveCall]) -> None:
         """Free the places of those calls that were taken, though they had an outcome."""
-        if places := [item.place for item in items if item.place]:
+        if places := [call.place for call in items if call.place]:
             self._control.store.traffic.partitions.end(places)
             self.forget(places)
 
@@ -131,7 +151,8 @@ class HeldCallFeed:
         No calls are taken for the sockets `saturated`, whose outputs wait for a queue.
         """
         self._saturated = saturated
-        demand, now = self._demand, self._control.clock.monotonic()
+        demand = self._demand
+        now = self._control.clock.monotonic()
         if demand.assignment is not self._assignment and demand.assignment:
             self._assign(demand.assignment)
         self._intake.update(demand, now, is_storing=is_storing)
@@ -139,9 +160,8 @@ class HeldCallFeed:
         if self._has_returns and (names := {*self._sockets, *self._former}):
             self._control.store.traffic.partitions.give_back(names, self._lease, self._taken)
             self._has_returns = False
-        if not (
-            self._sockets or self._taken
-        ):  # the running call of a paused socket needs its lease
+        # The running call of a paused socket needs its lease.
+        if not (self._sockets or self._taken):
             return []
         if now - self._checked >= CHECK_INTERVAL:
             self._check_leases(now)
@@ -149,7 +169,10 @@ class HeldCallFeed:
         return self._take(demand, now) if demand.accepts and self._sockets else []
 
     def _follow_intake(self, now: float) -> float:
-        """Consume the queues of the intake, except those at their `max_length`; return when to look again."""
+        """Consume the queues of the intake, except those at their `max_length`.
+
+        Return when to check again.
+        """
         queues = self._intake.queues if self._intake.is_open else frozenset()
         full: set[str] = set()
         if queues and self._lengths:
@@ -177,7 +200,8 @@ class HeldCallFeed:
             partitions.apply_changes(used)
         paused = {socket.queue for socket in assignment.sockets if socket.paused}
         self._former = (self._former | self._sockets.keys() | paused) - specs.keys()
-        self._assignment, self._sockets = assignment, sockets
+        self._assignment = assignment
+        self._sockets = sockets
         self._lengths = held_lengths(assignment)
         self._has_returns = self._renewed > -inf  # under a new name, perhaps
         self.is_needed = bool(sockets)
@@ -185,7 +209,7 @@ class HeldCallFeed:
             sys.setswitchinterval(SWITCH_INTERVAL)
 
     def _check_leases(self, now: float) -> None:
-        """Renew the own lease, and recover the calls of workers that have lost theirs, or are paused."""
+        """Renew this lease, and recover the calls of workers that lost theirs or are paused."""
         traffic = self._control.store.traffic
         if now - self._renewed >= LEASE / 4:
             traffic.owners.lease(self._worker, [self._lease], LEASE)
@@ -195,16 +219,19 @@ class HeldCallFeed:
         self._lapsed = {key: self._lapsed.get(key, now) for key in lapsed.items()}
         # After an outage of the database, living workers get time to renew theirs.
         if over := [
-            lease for (lease, until), since in self._lapsed.items()
+            lease
+            for (lease, until), since in self._lapsed.items()
             if until is None or now - since >= LEASE / 3
-        ]:  # fmt: skip
+        ]:
             traffic.partitions.recover(sockets, over)
         if not (paused and traffic.partitions.free_places_of(paused, self._sockets)):
             self._checked = now
 
     def _take(self, demand: Demand, now: float) -> list[Message]:
-        partitions, sockets = self._control.store.traffic.partitions, self._sockets
-        rooms, outlook = self._rooms(demand), partitions.outlook(sockets)
+        partitions = self._control.store.traffic.partitions
+        sockets = self._sockets
+        rooms = self._rooms(demand)
+        outlook = partitions.outlook(sockets)
         is_limited = any(spec.has_partitions for spec in sockets.values())
         has_peers = demand.assignment is not None and demand.assignment.workers > 1
         # The agent of an idle deployment takes messages out of their order.
@@ -223,7 +250,8 @@ class HeldCallFeed:
         self._has_returns = True  # if the answer is lost
         taken = partitions.take(sockets, self._lease, rooms, rank=self._unread.rank)
         is_held_back = self._unread.queues and not taken.calls
-        self._has_returns, self.due = False, now + (BUSY_POLL if is_held_back else SHORTEST_PAUSE)
+        self._has_returns = False
+        self.due = now + (BUSY_POLL if is_held_back else SHORTEST_PAUSE)
         reach("worker.taken")
         # It still has those that it lost with its lease, and took again.
         if calls := [call for call in taken.calls if call.place.seq not in self._taken]:
@@ -234,7 +262,7 @@ class HeldCallFeed:
         return taken.superseded
 
     def _rooms(self, demand: Demand) -> list[Room]:
-        """Return how many further calls the worker holds, of each socket with a separate lane and of the others."""
+        """Return the room for further calls, of each socket with its own lane and of the others."""
         lanes: dict[str, list[str]] = {}
         for socket in self._sockets:
             name = socket_of(QueueName(socket))
@@ -249,10 +277,14 @@ class HeldCallFeed:
 
 
 class _Unread:
-    """The queues of higher priorities that were filled before a start or resume; lower calls wait until they are stored."""
+    """The queues of higher priorities that were filled before a start or resume.
+
+    Lower calls wait until they are stored.
+    """
 
     def __init__(self, count: Callable[[list[str]], None]) -> None:
-        self._count, self._count_at = count, inf
+        self._count = count
+        self._count_at = inf
         self._ranks: dict[str, int] = {}
         self.queues: list[str] = []
         self._filled: list[str] = []
@@ -269,7 +301,8 @@ class _Unread:
         if ranks != self._ranks:
             lowest = max(ranks.values(), default=0)
             self.queues = self._filled = [queue for queue, rank in ranks.items() if rank < lowest]
-            self._ranks, self._count_at = ranks, 0.0
+            self._ranks = ranks
+            self._count_at = 0.0
 
     def count(self, now: float) -> float:
         """Request a count if one is due; return when the next is."""
@@ -279,9 +312,13 @@ class _Unread:
         return self._count_at if self.queues else inf
 
     def report(self, filled: list[str], now: float, *, is_elsewhere: bool) -> None:
-        """Keep the filled queues; if another worker is the intake, it gets time to store their last messages."""
+        """Keep the filled queues.
+
+        If another worker is the intake, it gets time to store their last messages.
+        """
         kept = {*filled, *self._filled} if is_elsewhere else filled
-        self.queues, self._filled = [queue for queue in self.queues if queue in kept], filled
+        self.queues = [queue for queue in self.queues if queue in kept]
+        self._filled = filled
         self._count_at = now + (HANDOVER if is_elsewhere else BUSY_POLL)
 
 
@@ -289,7 +326,8 @@ class _Intake:
     """The right to consume the queues of the sockets with partitions."""
 
     def __init__(self, control: Control, worker: str) -> None:
-        self._control, self._worker = control, worker
+        self._control = control
+        self._worker = worker
         self.is_open = False
         self.due = inf
         self._id = CallId("")
@@ -327,14 +365,15 @@ class _Intake:
             self.due = now + CHECK_INTERVAL
             return
         if not self._id:
-            self._id, self._since = name, now
+            self._id = name
+            self._since = now
         if self._opens == inf and (self._is_alone() or now - self._since >= LEASE):
             self._opens = now + (HANDOVER if assignment.workers > 1 else 0.0)
         self.is_open = now >= self._opens
         self.due = now + (LEASE / 4 if self.is_open else BUSY_POLL)
 
     def _is_alone(self) -> bool:
-        """Return whether the broker has taken back the messages of former consumers, which come first."""
+        """Return whether the broker has requeued former consumers' messages, which come first."""
         depths = self._control.broker.depth(self.queues).values()
         return not any(depth.consumers or depth.unacked for depth in depths)
 

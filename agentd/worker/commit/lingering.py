@@ -1,7 +1,8 @@
 """Decides how long outcomes wait for others, to share a commit and an acknowledgement with them.
 
-Both cost more cpu time than the rest of a short call. While all executors are busy, their manager knows when
-the next outcomes come. Under steady load, calls arrive one at a time and only the recent past tells.
+Both cost more cpu time than the rest of a short call. While all executors are busy, their manager
+knows when the next outcomes come. Under steady load, calls arrive one at a time and only the recent
+past tells.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Lingering:
         self._steady_load = SteadyLoad()
 
     def seconds(self, commits: Sequence[Commit], while_busy: float) -> float:
-        """Return how long outcomes may wait; `while_busy` is the answer of the executors' manager."""
+        """Return how long outcomes may wait; `while_busy` is the executor manager's answer."""
         if self._admission.has_partitions:
             return min(while_busy, MAX_LINGER)
         if while_busy or not all(map(_is_final, commits)):
@@ -49,8 +50,8 @@ class Lingering:
 class SteadyLoad:
     """Groups outcomes that follow each other closely. Pure.
 
-    A sender may poll the record of its call before it sends the next one. The worker sees only that no further
-    outcomes come while one waits, and then forms no group for a while.
+    A sender may poll the record of its call before it sends the next one. The worker sees only that
+    no further outcomes come while one waits, and then forms no group for a while.
     """
 
     def __init__(self) -> None:
@@ -82,9 +83,9 @@ class SteadyLoad:
 
 
 def _is_final(commit: Commit) -> bool:
-    """Return whether nothing is known to wait for a commit: no sender, no other call, no place in a lane."""
-    item = commit.item
+    """Return whether nothing is known to wait for a commit: no sender, call or place in a lane."""
+    call = commit.item
     finished = commit.finished
-    if item.is_awaited or item.stream or item.route.has_lane:
+    if call.is_awaited or call.stream or call.route.has_lane:
         return False
     return not (finished.outgoing or finished.launch or finished.chord_call)

@@ -32,23 +32,27 @@ class LongCalls:
         self, items: Sequence[ActiveCall], now: float
     ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
         """Return the records to write and the claims to make, each once."""
-        new = [i for i in items if i.state is CallState.RUNNING]
-        begun = [self._begin(i) for i in new if now - i.started > SHOWN_AFTER]
-        long = [i for i in items if i.state is CallState.SHOWN and now - i.started > CLAIMED_AFTER]
+        new = [call for call in items if call.state is CallState.RUNNING]
+        begun = [self._begin(call) for call in new if now - call.started > SHOWN_AFTER]
+        long = [
+            call
+            for call in items
+            if call.state is CallState.SHOWN and now - call.started > CLAIMED_AFTER
+        ]
         # The database has the message of a held call anyway.
         return begun, [(item, self._claim(item)) for item in long if item.place is None]
 
-    def _begin(self, item: ActiveCall) -> Call:
-        item.move(CallState.SHOWN)
-        item.is_recorded = True
-        return item.running_record(self._clock.now())
+    def _begin(self, call: ActiveCall) -> Call:
+        call.move(CallState.SHOWN)
+        call.is_recorded = True
+        return call.running_record(self._clock.now())
 
-    def _claim(self, item: ActiveCall) -> Claim:
-        item.move(CallState.CLAIMED)
+    def _claim(self, call: ActiveCall) -> Claim:
+        call.move(CallState.CLAIMED)
         return Claim(
-            call_id=item.message.id,
-            queue=item.route.queue,
-            message=item.message,
+            call_id=call.message.id,
+            queue=call.route.queue,
+            message=call.message,
             worker=self._worker,
             expires_at=self._clock.now() + CLAIM_LEASE,
         )

@@ -25,19 +25,19 @@ from flowctl.services.control import Control
 from flowctl.system.backoff import Backoff
 
 _PAUSES = Backoff(0.02, 0.15, factor=1.5)
-"""Seconds between attempts at a full queue: short, so that messages continue soon after it has room."""
+"""Seconds between attempts at a full queue: short, so that messages follow once it has room."""
 LATE = 1.0
-"""Seconds after which outputs count as late; the scheduler resends old ones unless their call is leased."""
+"""Seconds after which outputs are late; the scheduler resends old ones of calls without a lease."""
 MAX_RETRY_BATCH = 256
 """Maximum messages in one attempt at a queue that was full."""
 MAX_WAITING = 1024
-"""Waiting messages of a socket from which its held calls are not taken; no prefetch limits these."""
+"""Waiting messages of a socket from which its held calls are not taken; no prefetch limits them."""
 _ROUTED_BY = 4
 """Attempts after which a missing queue counts as deleted."""
 
 
 class OutputBatch(Struct, eq=False):
-    """The outputs of one call, which is acknowledged when all are confirmed; or calls without any."""
+    """One call's outputs, whose confirmation acknowledges it; or calls without any outputs."""
 
     items: list[ActiveCall]
     outgoing: list[Outgoing]
@@ -102,7 +102,8 @@ class Outputs:
         on_waits: Callable[[list[QueueWait]], None],
     ) -> None:
         """`on_waits` gets `waits` when their queues or sockets change; it must not block."""
-        self._broker, self._clock = control.broker, control.clock
+        self._broker = control.broker
+        self._clock = control.clock
         self._done = done
         self._on_error = on_error
         self._on_waits = on_waits
@@ -143,8 +144,11 @@ class Outputs:
             self._confirm(batches)
 
     def _follow_streams(self, batch: OutputBatch) -> None:
-        """Keep a call unacknowledged, and leased, while its values are unconfirmed; call it under the lock."""
-        if ended := {id(item) for item in batch.items if item.stream}:
+        """Keep a call unacknowledged, and leased, while its values are unconfirmed.
+
+        Call this under the lock.
+        """
+        if ended := {id(call) for call in batch.items if call.stream}:
             for earlier in self._open_streams:
                 if id(earlier.stream) in ended:
                     earlier.followers.append(batch)
@@ -164,7 +168,9 @@ class Outputs:
     def saturated_sockets(self) -> set[str]:
         """Return the sockets of which `MAX_WAITING` messages wait for one queue."""
         with self._lock:
-            senders = (item for line in self._lines.values() for item in line.sockets.items())
+            senders = (
+                sender for backlog in self._lines.values() for sender in backlog.sockets.items()
+            )
             return {socket for socket, count in senders if count >= MAX_WAITING}
 
     def _list_waits(self) -> list[QueueWait]:
@@ -221,16 +227,16 @@ class Outputs:
     def _publish_next(self, backlog: _QueueBacklog) -> None:
         """Publish the first messages of a backlog."""
         with self._lock:
-            some = [
+            outputs = [
                 backlog.waiting.popleft() for _ in range(min(backlog.offer, len(backlog.waiting)))
             ]
-        future = self._broker.publish_soon([output for _, output in some])
-        future.add_done_callback(partial(self._on_published, backlog, some))
+        future = self._broker.publish_soon([output for _, output in outputs])
+        future.add_done_callback(partial(self._on_published, backlog, outputs))
 
     def _on_published(
-        self, backlog: _QueueBacklog, some: list[_Waiting], future: Future[None]
+        self, backlog: _QueueBacklog, outputs: list[_Waiting], future: Future[None]
     ) -> None:
-        result = _PublishResult(some, future.exception())
+        result = _PublishResult(outputs, future.exception())
         with self._lock:
             self._advance(backlog, result)
             is_over = not backlog.waiting

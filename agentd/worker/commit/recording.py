@@ -44,7 +44,7 @@ def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Com
 
 
 def record_tags(control: Control, rows: list[TagRow]) -> None:
-    """Write tags, which the next commit makes durable; no call fails if the database refuses them."""
+    """Write tags, which the next commit makes durable; no call fails if they are refused."""
     if not rows:
         return
     try:

@@ -1,7 +1,8 @@
 """Reports messages that are dropped because of their key, although their work is not done.
 
-They have other arguments than the call with the key, or that call was cancelled before they were sent.
-The input that runs replaces what a sender has recorded for its key: another sender may have been faster.
+They have other arguments than the call with the key, or that call was cancelled before they were
+sent. The input that runs replaces what a sender has recorded for its key: another sender may have
+been faster.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def report_other_arguments(control: Control, calls: Sequence[ActiveCall]) -> Non
 
 
 def report_cancelled_keys(control: Control, network: str, dropped: Iterable[Message]) -> None:
-    """Report the messages whose senders could not see the cancellation, as in an outage of the database."""
+    """Report the messages whose senders could not see the cancellation, as in a database outage."""
     # Other calls of a cancelled run end as the user has requested.
     keyed = [message for message in dropped if message.keyed and not message.parent]
     if not (first_attempts := [message for message in keyed if message.attempt == 1]):

@@ -40,9 +40,9 @@ def replies_of(
 def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answer]]:
     """Return replies that refer to the record, for calls that had already ended."""
     return [
-        (message, Answer(id=message.id, socket=item.route.socket.name, status=CallStatus.FINISHED))
-        for item in items
-        for message in _waiting_senders(item)
+        (message, Answer(id=message.id, socket=call.route.socket.name, status=CallStatus.FINISHED))
+        for call in items
+        for message in _waiting_senders(call)
     ]
 
 
@@ -70,5 +70,5 @@ def _times(item: ActiveCall, call: Call, committing: float, committed: float) ->
     )
 
 
-def _waiting_senders(item: ActiveCall) -> list[Message]:
-    return [message for message in (item.message, *item.joined) if message.reply_to]
+def _waiting_senders(call: ActiveCall) -> list[Message]:
+    return [message for message in (call.message, *call.joined) if message.reply_to]

@@ -1,4 +1,7 @@
-"""Answers the requests of running calls. Executors have no credentials, and reach only their network in this way."""
+"""Answers the requests of running calls.
+
+Executors have no credentials, and reach only their network in this way.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ class CallRequest(NamedTuple):
     answer: Callable[[dict[str, object]], None]
     """Gets `answer` or `error`; must not block."""
     unrecorded: Sequence[ActiveCall] = ()
-    """Senders to record as running first; else their runs would end with the calls that they send."""
+    """Senders to record as running first; else their runs would end with the calls they send."""
 
     @property
     def call(self) -> ActiveCall:
@@ -60,7 +63,7 @@ class CallRequest(NamedTuple):
 def request_of(
     running: ActiveCall | None, kind: str, head: Any, answer: Callable[[dict[str, object]], None]
 ) -> CallRequest:
-    """Return a request, and note its sends in the call, whose outcome may come before it is served."""
+    """Return a request, and note its sends in the call, which may end before it is served."""
     if running is None or kind not in ("send", AT_ONCE) or running.has_sent_early:
         return CallRequest(running, kind, head, answer)
     running.has_sent_early = True
@@ -81,7 +84,7 @@ class Serving(NamedTuple):
 
 
 def serve(serving: Serving, requests: list[CallRequest]) -> None:
-    """Answer requests in their order, and remove them from the list, so that an outage repeats only the rest."""
+    """Answer requests in order and remove each, so that an outage repeats only the rest."""
     while requests:
         together = list(takewhile(_may_share, requests)) or requests[:1]
         response = _respond(serving, together)
@@ -107,7 +110,7 @@ def _respond(serving: Serving, requests: list[CallRequest]) -> dict[str, object]
             records = [call.running_record(now) for call in joined.unrecorded]
             serving.control.store.traffic.recorder.begin(records)
         if len(requests) > 1:
-            joined = joined._replace(head=[item for request in requests for item in request.head])
+            joined = joined._replace(head=[entry for request in requests for entry in request.head])
         return {"answer": _HANDLERS[joined.kind](serving, joined)}
     except Unavailable:
         raise
@@ -131,9 +134,9 @@ def _read_django(serving: Serving, request: CallRequest) -> object:
 
 
 def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
-    """Return the socket of the first call of a run, whether its input has named arguments, and that as JSON."""
-    own = request.call.members or [request.call]
-    call = next((item for item in own if item.message.run_id == request.head), None)
+    """Return the socket of a run's first call, whether its input is named, and that as JSON."""
+    members = request.call.members or [request.call]
+    call = next((member for member in members if member.message.run_id == request.head), None)
     if call is None:
         raise Refused("a call can read only the input of its own run")
     run_id = call.message.run_id
@@ -196,7 +199,7 @@ def _send(serving: Serving, request: CallRequest) -> None:
 
 
 def _send_at_once(serving: Serving, request: CallRequest) -> None:
-    """Record the sends of the call that the request names; if that does not run, each starts a run."""
+    """Record the sends of the call that a request names; if that does not run, they start runs."""
     parent_id, sends = decoding.convert(request.head, tuple[str, Sends])
     running = request.running
     calls = (running.members or [running]) if running else ()

@@ -21,10 +21,15 @@ MAX_STARTS = 20
 def start_event(item: ActiveCall, now: datetime) -> Event:
     """Return the event that counts the start of a suspect call."""
     return Event(
-        id=0, at=now, kind="call", object=item.message.id, action=STARTED,
+        id=0,
+        at=now,
+        kind="call",
+        object=item.message.id,
+        action=STARTED,
         note=f"by {item.route.worker}, after an unfinished attempt",
-        network=item.route.network, run_id=item.message.run_id,
-    )  # fmt: skip
+        network=item.route.network,
+        run_id=item.message.run_id,
+    )
 
 
 def crash_loop_failure(item: ActiveCall, lost_starts: Counter[str]) -> Failure | None:

@@ -1,4 +1,4 @@
-"""Commits the values of streams while their calls run, and holds streams back while their queues are long."""
+"""Commits the values of running streams, and holds streams back while their queues are long."""
 
 from __future__ import annotations
 
@@ -122,7 +122,7 @@ def commit_values(
     taken = list(_take(calls, assignment, control.clock.now()))
     new = [part.call for part in taken if part.stream.progress is None]
     passed = streams.passed([call.message.id for call in new]) if new else {}
-    left = {call_id: own.count for call_id, own in passed.items()}
+    left = {call_id: earlier.count for call_id, earlier in passed.items()}
     # A worker that died may not have published them, and the scheduler leaves running calls alone.
     orphaned = [call.message.id for call in new if call.may_be_duplicate and left[call.message.id]]
     unsent = {call_id: streams.unsent([call_id]) for call_id in orphaned}
@@ -156,7 +156,10 @@ def _take(calls: Sequence[ActiveCall], assignment: Assignment, now: datetime) ->
 
 
 def _begin(control: Control, calls: Sequence[ActiveCall], lengths: Mapping[CallId, int]) -> None:
-    """Record that calls run: their values belong to a record. Report those that continue an earlier attempt."""
+    """Record that calls run: their values belong to a record.
+
+    Report those that continue an earlier attempt.
+    """
     if not calls:
         return
     now = control.clock.now()
@@ -175,10 +178,15 @@ def _resumed(call: Call, length: int, now: datetime) -> Event:
 
 
 def stream_commits(control: Control, commits: Sequence[Commit]) -> list[Commit]:
-    """Return the commits of streams; a call whose socket no longer streams becomes one if values have left."""
-    doubted = [own for own in commits if own.outcome and not own.item.stream]
-    if doubted := [own for own in doubted if not own.item.message.canvas]:
-        passed = control.store.traffic.streams.passed([own.item.message.id for own in doubted])
+    """Return the commits of streams.
+
+    A call whose socket no longer streams becomes one if values have left.
+    """
+    doubted = [commit for commit in commits if commit.outcome and not commit.item.stream]
+    if doubted := [commit for commit in doubted if not commit.item.message.canvas]:
+        passed = control.store.traffic.streams.passed(
+            [commit.item.message.id for commit in doubted]
+        )
         for commit in doubted:
             if passed[commit.item.message.id].count:
                 _make_stream(control, commit)
@@ -188,9 +196,10 @@ def stream_commits(control: Control, commits: Sequence[Commit]) -> list[Commit]:
 def _make_stream(control: Control, commit: Commit) -> None:
     assert commit.outcome is not None
     stream = Stream()
-    for output in () if commit.outcome.failure else commit.outcome.outputs or ():
-        routes = None if output.plug else commit.outcome.routes
-        stream.add(structs.replace(output, routes=routes), ends_portion=False, now=0.0)
+    if not commit.outcome.failure:
+        for output in commit.outcome.outputs or ():
+            routes = None if output.plug else commit.outcome.routes
+            stream.add(structs.replace(output, routes=routes), ends_portion=False, now=0.0)
     for value_id in stream.unstored:
         stream.contents[value_id] = stored_checksum(control, value_id, commit.item.message.id)
     stream.unstored.clear()
@@ -199,7 +208,7 @@ def _make_stream(control: Control, commit: Commit) -> None:
 
 
 def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None:
-    """Complete the outcome of a stream whose values are all committed: with the messages for its gathers."""
+    """Complete the outcome of a fully committed stream with the messages for its gathers."""
     call = commit.item
     stream = commit.item.stream
     if stream is None or stream.has_ended:

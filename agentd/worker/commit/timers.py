@@ -1,4 +1,4 @@
-"""The worker's thread that publishes its own retries on time, and what no scheduler has published."""
+"""The worker's thread that publishes its retries on time, and what no scheduler has published."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from flowctl.services.queues.timers import Dispatcher
 
 log = logging.getLogger(__name__)
 
-CHECK_INTERVAL, RESTING_INTERVAL = 5.0, 300.0
+CHECK_INTERVAL = 5.0
+RESTING_INTERVAL = 300.0
 """Seconds between checks for timers that others have set; see `set_resting`."""
 OVERDUE = 0.5
-"""Seconds for which such timers are left to the scheduler, so that not all workers compete for them."""
+"""Seconds for which such timers are left to the scheduler, so that workers do not all compete."""
 ERROR_PAUSE = 1.0
 """Seconds between attempts while the database or the broker is unavailable."""
 SHORTEST_PAUSE = 0.02
@@ -24,14 +25,14 @@ SHORTEST_PAUSE = 0.02
 
 
 class TimerThread:
-    """Fires the timers of the queues that this worker consumes; its methods may be called from any thread."""
+    """Fires the timers of the queues that this worker consumes; any thread may call its methods."""
 
     def __init__(self, control: Control, queues: Callable[[], Collection[str]]) -> None:
         self._clock = control.clock
         self._queues = queues
         self._dispatcher = Dispatcher(control)
         self._own: list[float] = []
-        """A heap of the monotonic times at which timers of this worker are due before the next check."""
+        """A heap of the monotonic times before the next check when this worker's timers are due."""
         self._changed = threading.Condition()
         self._is_stopping = False
         self._interval = CHECK_INTERVAL
@@ -58,7 +59,7 @@ class TimerThread:
             self._changed.notify()
 
     def set_resting(self, *, is_resting: bool) -> None:
-        """Check for the timers of others only rarely while the agent sees that a scheduler fires them."""
+        """Check for the timers of others rarely while the agent sees a scheduler fire them."""
         interval = RESTING_INTERVAL if is_resting else CHECK_INTERVAL
         if interval != self._interval:
             with self._changed:
@@ -76,7 +77,7 @@ class TimerThread:
                 pause = ERROR_PAUSE
 
     def _wait(self, pause: float) -> float | None:
-        """Wait for the next check; return how long timers must be overdue at it, or None to stop."""
+        """Wait for the next check; return how long timers must then be overdue, or None to stop."""
         began = self._clock.monotonic()
         with self._changed:
             while not self._is_stopping:

@@ -30,7 +30,7 @@ def stored_checksum(control: Control, value_id: str, owner: str) -> str:
 
 
 def _checksum(pieces: Iterable[bytes]) -> str:
-    """Return the checksum of a value without the IDs of the values inside it, which each attempt draws."""
+    """Return a value's checksum without the IDs of the values in it, which each attempt draws."""
     total = hashlib.blake2b(digest_size=16)
     rest = b""
     for piece in pieces:

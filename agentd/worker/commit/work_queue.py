@@ -1,7 +1,8 @@
 """The work that waits for the committer's thread, which takes it in rounds.
 
-Work has one of three urgencies. A *job* is done at once. An *outcome* may wait for others to share its
-commit. A *sent message* stays in the outbox until a commit can delete it without a separate transaction.
+Work has one of three urgencies. A *job* is done at once. An *outcome* may wait for others to share
+its commit. A *sent message* stays in the outbox until a commit can delete it without a separate
+transaction.
 """
 
 from __future__ import annotations
@@ -26,9 +27,12 @@ _MAX_INPUT_BYTES = 32 << 20
 """Of the recorded inputs in one commit; Postgres refuses statements above 1 GiB."""
 _recorded_input = attrgetter("finished.given.text")
 MAX_HELD_BATCH = 512
-"""The same for calls that were held: their commit and the taking of further ones have more statements."""
+"""The same for held calls: their commit and the taking of further ones have more statements."""
 MARK_SENT_INTERVAL = 1.0
-"""Seconds for which published messages may stay in the outbox; after a crash, the scheduler resends them."""
+"""Seconds for which published messages may stay in the outbox.
+
+After a crash, the scheduler resends them.
+"""
 
 
 class Round(NamedTuple):
@@ -104,7 +108,7 @@ class WorkQueue:
             self._changed.notify()
 
     def take(self, until: float = inf) -> Round | None:
-        """Wait for work, for the tick or `until` a time; return None if the queue is closed and empty."""
+        """Wait for work, the tick or `until` a time; return None if it is closed and empty."""
         with self._changed:
             self._wait(until)
             if self._is_closed and not (self._jobs or self._outcomes or self._sent):

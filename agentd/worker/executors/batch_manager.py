@@ -1,7 +1,8 @@
 """Starts batches, halves those that fail, and reports the outcomes of their calls.
 
-The calls of a batch count as running from its first start until they end, also while their half waits for an
-executor. So they are recorded and claimed as other long calls are, and never returned to their queue.
+The calls of a batch count as running from its first start until they end, also while their half
+waits for an executor. So they are recorded and claimed as other long calls are, and never returned
+to their queue.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from flowctl.model.networks.limits import Batch
 log = logging.getLogger(__name__)
 
 OVERDUE = 5.0
-"""Seconds for which a batch that is due waits behind long calls, before other workers get its calls."""
+"""Seconds for which a due batch waits behind long calls, before other workers get its calls."""
 MAX_HELD = 4096
 """Deliveries of one socket, unless the running batches and two more need more."""
 _MAX_PREFETCH = 0xFFFF
@@ -61,9 +62,12 @@ class BatchManager(ExecutorManager):
         """The batches that executors have, by the identity of their messages."""
         self._halves: deque[list[ActiveCall]] = deque()
         self._expired: list[ActiveCall] = []
-        """Calls for the admission to refuse. `take` must not return them: it would change the line that is being read."""
+        """Calls for the admission to refuse.
+
+        `take` must not return them: it would change the line that is being read.
+        """
         self.ending: dict[int, MakeOutcome] = {}
-        """The outcomes of cancelled calls that keep their places until their batch ends, by their identity."""
+        """Outcomes of cancelled calls that keep their places until their batch ends, by `id`."""
         self._has_taken = False
         self._has_refused = False
         """Whether a call without a batch waits for an executor; it may have a higher priority."""
@@ -88,7 +92,7 @@ class BatchManager(ExecutorManager):
 
     @property
     def has_batches(self) -> bool:
-        """Whether calls of batches have started and not ended, so that they may need further executors."""
+        """Whether calls of batches have started and not ended, and may need further executors."""
         return bool(self._started or self._halves)
 
     def take(self, call: ActiveCall) -> bool:
@@ -129,13 +133,14 @@ class BatchManager(ExecutorManager):
         return self._with_members(running) if self.has_batches else running
 
     def calls(self) -> list[ActiveCall]:
-        """Return the calls that run or are queued in executors, with those of batches instead of the batches."""
+        """Return the calls that run or are queued in executors, with members instead of batches."""
         return self._with_members(super().calls())
 
     def batch_window(self, socket: str, prefetch: int) -> tuple[int, int]:
         """Return how many calls of a socket to hold, and how many are in batches now.
 
-        `prefetch` counts batches. One more is held, so that the next is full although the last is not acknowledged.
+        `prefetch` counts batches. One more is held, so that the next is full although the last is
+        not acknowledged.
         """
         if not (prefetch and (batch := self._open.get(socket))):
             return prefetch, 0
@@ -157,7 +162,7 @@ class BatchManager(ExecutorManager):
     def cancel(
         self, matches: Callable[[Message], bool], outcome: MakeOutcome = from_cancellation
     ) -> None:
-        """End the calls of batches that match at once, or with their batch if they have a place in a limit.
+        """End the matching calls of batches at once, or with their batch if a limit counts them.
 
         A batch is interrupted when all of its calls are cancelled.
         """
@@ -187,7 +192,7 @@ class BatchManager(ExecutorManager):
         return [call for call in calls if not call.members] + [c for g in groups for c in g]
 
     def _start_due(self, rank: int = 2) -> bool:
-        """Start halves, and due batches of at least this priority; return whether none of them is left."""
+        """Start halves, and due batches of at least this priority; return whether none is left."""
         while self._halves:
             if not self._start(self._halves[0]):
                 return False

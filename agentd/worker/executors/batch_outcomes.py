@@ -29,9 +29,10 @@ def unfinished(batch: ActiveCall) -> list[ActiveCall]:
 def divide(
     batch: ActiveCall, outcome: CallEnd, clock: Clock
 ) -> tuple[list[EndedCall], list[list[ActiveCall]]]:
-    """Return the calls that ended, and the groups that run again because the batch failed as a whole.
+    """Return the calls that ended, and the groups that run again because the whole batch failed.
 
-    Each call gets its share of the duration, so that the sum of durations stays the time of the executor.
+    Each call gets its share of the duration, so that the sum of durations stays the time of the
+    executor.
     """
     ends = () if outcome.failure else _read_ends(batch, outcome.result.body, clock)
     if len(ends) != len(batch.members):
@@ -55,7 +56,10 @@ def divide(
 
 
 def _read_ends(batch: ActiveCall, frames: bytes, clock: Clock) -> Sequence[CallEnd]:
-    """Return the outcomes in the result of a batch; its code can write any frame, which must not end the worker."""
+    """Return the outcomes in the result of a batch.
+
+    Its code can write any frame, which must not end the worker.
+    """
     ends: list[CallEnd] = []
     with suppress(Malformed, LookupError):
         for frame in Reader().feed(frames):

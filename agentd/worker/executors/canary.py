@@ -29,7 +29,7 @@ _ENVIRONMENT = ("python", "paths", "commit", "engine", "image", "packages", "pre
 
 
 def canary_concurrency(stable: int, share: float) -> int:
-    """Return the calls at once with which a canary keeps up with a busy stable side, but at most as many.
+    """Return the concurrency with which a canary keeps up with a busy stable side, at most that.
 
     >>> [canary_concurrency(*pair) for pair in ((1, 10), (9, 10), (20, 10), (4, 90), (0, 10))]
     [1, 1, 3, 4, 0]
@@ -49,8 +49,8 @@ class Canary:
         clock: Clock,
     ) -> None:
         assert assignment.canary is not None
-        own = dataclasses.replace(callbacks, ready=self._on_ready, broken=self._fail)
-        self.executors = BatchManager(selector, self._make_executor, own, clock)
+        canary_callbacks = dataclasses.replace(callbacks, ready=self._on_ready, broken=self._fail)
+        self.executors = BatchManager(selector, self._make_executor, canary_callbacks, clock)
         self.line = CanaryLine(assignment.canary, self.executors)
         self.is_loaded = False
         self.failure = ""
@@ -62,14 +62,15 @@ class Canary:
         self._is_built = False
         self._setup = assignment.of_canary()
         self._progress = 0, clock.monotonic()
-        """How many of its calls had ended, and when that changed or there was still room in its line."""
+        """How many of its calls had ended, and when that changed or its line still had room."""
 
     def assign(self, assignment: Assignment) -> None:
         """Follow the settings that both sides share."""
         assert assignment.canary is not None
         before = self._setup
         self._setup = assignment.of_canary()
-        self.line.side, pool = assignment.canary, self.executors.pool
+        self.line.side = assignment.canary
+        pool = self.executors.pool
         if needs_new_executors(before, self._setup, self._identity):
             pool.replace_all()
         self.executors.set_batches(sockets=assignment.sockets)
@@ -81,7 +82,10 @@ class Canary:
         self.executors.pool.resize(self._setup.processor.spec, concurrency * self._is_built)
 
     def check(self, timeout: float) -> None:
-        """Start when the agent has built it; fail if its line is full, and no call ends for `timeout` seconds."""
+        """Start when the agent has built it.
+
+        Fail if its line is full, and no call ends for `timeout` seconds.
+        """
         if not self._is_built:
             self._read_build()
         now = self._clock.monotonic()
@@ -102,8 +106,8 @@ class Canary:
         if build.environment is None:
             self._fail(build.error)
             return
-        found = {name: getattr(build.environment, name) for name in _ENVIRONMENT}
-        self._identity = msgspec.structs.replace(self._identity, **found)
+        environment = {name: getattr(build.environment, name) for name in _ENVIRONMENT}
+        self._identity = msgspec.structs.replace(self._identity, **environment)
         self._is_built = True
         self._resize()
 

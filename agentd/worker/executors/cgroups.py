@@ -44,16 +44,16 @@ class MemoryGroup:
 
     def used_bytes(self) -> int:
         """Return the bytes in use, without cached files."""
-        found = self._read("memory.stat")
-        return found.get("anon", 0) + found.get("shmem", 0)
+        counters = self._read("memory.stat")
+        return counters.get("anon", 0) + counters.get("shmem", 0)
 
     def has_exceeded(self) -> bool:
         """Return whether the kernel ended the processes because they reached the limit.
 
         `oom_kill` alone also counts those that it ended because the whole host had no memory left.
         """
-        found = self._read("memory.events")
-        return bool(found.get("oom") and found.get("oom_kill"))
+        counters = self._read("memory.events")
+        return bool(counters.get("oom") and counters.get("oom_kill"))
 
     def remove(self) -> None:
         """Remove the group of an executor that has ended."""

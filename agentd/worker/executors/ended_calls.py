@@ -1,7 +1,7 @@
 """Collects outcomes that nothing waits for, so that the worker processes several at once. Pure.
 
-After a call of some milliseconds, the worker's code is no longer in the caches of the cpu: to process
-one outcome takes nearly as long as to process ten.
+After a call of some milliseconds, the worker's code is no longer in the caches of the cpu: to
+process one outcome takes nearly as long as to process ten.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class EndedCalls:
         self._ended += ended
         if len(self._ended) >= MAX_COLLECTED:
             return False
-        for item, outcome in ended:
-            if item.is_awaited or item.route.outbound or outcome.failure:
+        for call, outcome in ended:
+            if call.is_awaited or call.route.outbound or outcome.failure:
                 return False
             # The next outcome would come too late, or the pace of the calls has changed.
             if now + outcome.duration >= self.due or outcome.duration > AHEAD_SECONDS:

@@ -40,8 +40,8 @@ class ExecutorCallbacks:
 class Executor(Protocol):
     """Runs calls in one process, which the pool starts and ends; times are monotonic seconds.
 
-    It takes calls in the state READY, and each leaves it as ENDED or as READY again. It reports them by
-    `ExecutorCallbacks`, except for the outcomes that `handle_frame` returns.
+    It takes calls in the state READY, and each leaves it as ENDED or as READY again. It reports
+    them by `ExecutorCallbacks`, except for the outcomes that `handle_frame` returns.
     """
 
     process: ExecutorProcess
@@ -81,7 +81,7 @@ class Executor(Protocol):
         ...
 
     def supervise(self, now: float) -> float:
-        """Do the work for its calls that cannot wait for the next tick; return when to call this again."""
+        """Do its calls' work that cannot wait for the next tick; return when to call again."""
         ...
 
     def timeout_due(self, limit: float) -> float:
@@ -89,7 +89,7 @@ class Executor(Protocol):
         ...
 
     def end_late(self, now: float, limit: float) -> None:
-        """End the calls that run longer than `limit` seconds (0: no limit), or outlast their grace period."""
+        """End calls that exceed `limit` seconds (0: no limit), or outlast their grace period."""
         ...
 
     def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
@@ -97,11 +97,14 @@ class Executor(Protocol):
         ...
 
     def handle_exit(self, status: int) -> None:
-        """Report the calls that it held when its process ended; those that it keeps become `Suspects`."""
+        """Report the calls that it held when its process ended; any it keeps become `Suspects`."""
         ...
 
     def abandon(self) -> None:
-        """Report only interrupted calls: the worker killed the process and ends, so the others are redelivered."""
+        """Report only interrupted calls.
+
+        The worker has killed the process and ends, so the others are redelivered.
+        """
         ...
 
 

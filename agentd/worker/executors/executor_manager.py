@@ -43,7 +43,8 @@ log = logging.getLogger(__name__)
 _LOADING = frozenset({Kind.READY, Kind.BROKEN})
 """The frames that report whether the code was loaded."""
 _REQUEST = Kind.REQUEST
-_is_awaited, _sends = attrgetter("item.is_awaited"), attrgetter("finished.outgoing")
+_is_awaited = attrgetter("item.is_awaited")
+_sends = attrgetter("finished.outgoing")
 
 
 class ExecutorManager:
@@ -67,7 +68,9 @@ class ExecutorManager:
 
     def set_pace(self, pace: MeanDuration) -> None:
         """Set the duration of calls, which decides how many an executor is given."""
-        self.pace, self._ahead, self._packed = pace, ahead(pace), batch_size(pace)
+        self.pace = pace
+        self._ahead = ahead(pace)
+        self._packed = batch_size(pace)
 
     def has_loaded(self) -> bool:
         """Return whether an executor has loaded the code and accepts calls."""
@@ -183,7 +186,7 @@ class ExecutorManager:
         return min(due, self._ended.due)
 
     def maintain(self, limit: float, pools: Sequence[Pool] = ()) -> None:
-        """End late calls and executors, adjust the pool, and reap processes that are in none of these `pools`."""
+        """End late calls and executors, adjust the pool, and reap processes outside `pools`."""
         self.end_late(limit)
         self._replace_oversized()
         self._adjust_pool()
@@ -359,9 +362,8 @@ class ExecutorManager:
     def _report_start_failure(self, reason: str) -> None:
         delay = self.pool.record_failure(self._clock.monotonic())
         log.error("executors cannot start (retry in %.0f s): %s", delay, reason)
-        self._end_suspects(
-            lambda _message: True, cut_short
-        )  # another worker may be able to run them
+        # Another worker may be able to run them.
+        self._end_suspects(lambda _message: True, cut_short)
         self._callbacks.broken(reason)
 
     def _drain(self, executor: Executor, stream: str) -> None:

@@ -120,7 +120,9 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 
 
 def with_built_code(running: Assignment | None, desired: Assignment) -> Assignment:
-    """Return the assignment for the executors: they keep a git checkout, with its functions, if another is desired.
+    """Return the assignment for the executors.
+
+    They keep a git checkout, with its functions, if another is desired.
 
     The agent replaces the worker once it has built the other one, which may never succeed.
     """
@@ -137,7 +139,7 @@ def with_built_code(running: Assignment | None, desired: Assignment) -> Assignme
 
 
 def built_identity(present: Identity, generation: int) -> Identity | None:
-    """Return the identity with the project files of a generation; None until the agent has built them."""
+    """Return the identity with a generation's project files; None until the agent built them."""
     try:
         new = read_identity(str(Path(present.status).with_suffix(".json")))
     except Misconfigured as error:
@@ -166,7 +168,7 @@ def make_executor(
     clock: Clock,
     number: int,
 ) -> Executor | None:
-    """Start an executor of the kind that the processor needs, or return None as `start_process` does."""
+    """Start an executor of the kind that the processor needs; None as for `start_process`."""
     process = start_process(assignment, identity, number, clock.monotonic())
     capacity = assignment.processor.spec.calls_per_executor
     if process and capacity > 1:
@@ -181,8 +183,8 @@ def start_process(
 
     Raises:
         OSError: it cannot be started.
-        FlowError: this host does not allow the source of the code, or the user that it runs as; a secret
-            has no value, or cannot be decrypted here.
+        FlowError: this host does not allow the source of the code, or the user that it runs as; a
+            secret has no value, or cannot be decrypted here.
     """
     # Its agent checks this as well, but a changed source may need no other environment.
     spec = assignment.processor.spec
@@ -203,7 +205,8 @@ def start_process(
     except BaseException:
         gpus.release()
         raise
-    process.number, process.since = number, now
+    process.number = number
+    process.since = now
     process.gpus = gpus
     process.mask = mask_of(assignment, identity, variables.secrets)
     setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}

@@ -26,7 +26,7 @@ class Interruption:
     is_dump_requested: bool = False
 
     def outcome(self) -> CallEnd:
-        """Return the outcome of the call, which has ended, with the place where it was interrupted."""
+        """Return the outcome of the ended call, with the place where it was interrupted."""
         outcome = self.make_outcome()
         failure = outcome.failure
         place = self.traceback

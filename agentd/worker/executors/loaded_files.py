@@ -27,8 +27,10 @@ from flowctl.text.formatting import first_of
 
 log = logging.getLogger(__name__)
 
-MAX_REPLACEMENTS, WINDOW = 3, 600.0
-"""Maximum replacements, and the period in seconds: code that writes code at its start would repeat them."""
+MAX_REPLACEMENTS = 3
+"""Maximum replacements in `WINDOW`: code that writes code at its start would repeat them."""
+WINDOW = 600.0
+"""That period, in seconds."""
 
 
 class LoadedCode:

@@ -1,10 +1,10 @@
 """The executor that runs many calls at once; the other end is `agentd/runtime/many_calls.py`.
 
-Every frame names its call. A timeout or a cancellation ends only that call. If the call does not end, its
-outcome is reported without it, and the executor retires. If the executor does not even answer, it is killed,
-and its other calls run again.
-An outcome that frees a place under the `concurrency` of a limit, or that starts the function again, waits for the
-end of the function or of the process.
+Every frame names its call. A timeout or a cancellation ends only that call. If the call does not
+end, its outcome is reported without it, and the executor retires. If the executor does not even
+answer, it is killed, and its other calls run again. An outcome that frees a place under the
+`concurrency` of a limit, or that starts the function again, waits for the end of the function or of
+the process.
 """
 
 from __future__ import annotations
@@ -30,8 +30,10 @@ from flowctl.model.calls.messages import Failure, Message
 
 log = logging.getLogger(__name__)
 
-ANSWER_SECONDS, THREAD_SECONDS = 1.0, 0.2
-"""Seconds in which the executor must confirm an interruption, and in which a thread must then end."""
+ANSWER_SECONDS = 1.0
+"""Seconds in which the executor must confirm an interruption."""
+THREAD_SECONDS = 0.2
+"""Seconds in which a thread must then end."""
 BLOCKED_SECONDS = 15.0
 """Seconds for which a blocked event loop stays in the status of the worker."""
 _STEP = 0.05
@@ -39,7 +41,7 @@ _STEP = 0.05
 
 
 class ConcurrentExecutor:
-    """Implements `Executor` for `calls_per_executor`; no event takes time for each call that it holds."""
+    """Implements `Executor` for `calls_per_executor`; no event takes time for each held call."""
 
     def __init__(
         self, process: ExecutorProcess, callbacks: ExecutorCallbacks, clock: Clock, capacity: int
@@ -167,7 +169,11 @@ class ConcurrentExecutor:
                 self._overdue[call_id] = call
         for call in [call for call in self._overdue.values() if now >= call.time_out_at(limit)]:
             self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
-        stuck = [name for name, item in self._interruptions.items() if now >= item.deadline]
+        stuck = [
+            name
+            for name, interruption in self._interruptions.items()
+            if now >= interruption.deadline
+        ]
         if stuck:
             self._retire("an interrupted call did not end")
             self._has_stuck_calls = True
@@ -178,10 +184,12 @@ class ConcurrentExecutor:
         elif not all(self._interruptions[name].traceback for name in stuck):
             self._kill_at = min(self._kill_at, now + GRACE)
         self._end_stuck(stuck)
-        self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
+        self._deadline = min(
+            (interruption.deadline for interruption in self._interruptions.values()), default=inf
+        )
 
     def _end_stuck(self, stuck: Sequence[str]) -> None:
-        """Report these calls, except the exclusive ones; kill the process when only such calls are left."""
+        """Report these calls, except exclusive ones; kill the process when only such are left."""
         for name in stuck:
             self._interruptions[name].deadline = inf
         self._end_interrupted([name for name in stuck if name not in self._exclusive])

@@ -68,11 +68,15 @@ class MemoryMonitor:
         return self._used > self.limit
 
     def was_enforced(self, call: ActiveCall | None) -> bool:
-        """Return whether the kernel ended the executor during `call` because of its limit; after `close`."""
+        """Return whether the kernel ended the executor during `call` because of its limit.
+
+        Call it after `close`.
+        """
         if not self._has_exceeded:
             return False
         self._begin(call)
-        self._used, self._refused = self.limit, int(self.limit * _REFUSED)
+        self._used = self.limit
+        self._refused = int(self.limit * _REFUSED)
         return True
 
     def close(self) -> None:
@@ -83,7 +87,8 @@ class MemoryMonitor:
 
     def _begin(self, call: ActiveCall | None) -> None:
         if call is not self._call:  # the last measurement is what earlier calls left
-            self._call, self._before = call, self._used
+            self._call = call
+            self._before = self._used
 
     def mark_loaded(self) -> None:
         """Record the last measurement as the memory of the loaded code."""

@@ -64,7 +64,7 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
 
 
 def _take_report(item: ActiveCall, frame: Frame, clock: Clock) -> None:
-    """Note an event or a number of sends in a call, or in the member of a batch that the frame names."""
+    """Note an event or a number of sends in a call, or in the batch member that the frame names."""
     index = frame.head.get("member", -1)
     call = item.members[int(index)] if index in range(len(item.members)) else item
     if frame.kind is Kind.EMIT:

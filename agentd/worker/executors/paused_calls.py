@@ -11,7 +11,7 @@ from agentd.worker.intake.admission import Admission
 
 
 def withdraw_paused(admission: Admission, executors: BatchManager | Sides) -> list[ActiveCall]:
-    """Remove and return the calls of paused sockets that have not started, in the order of their arrival."""
+    """Remove and return the unstarted calls of paused sockets, in the order of their arrival."""
     if not admission.paused:
         return []
     queued = {id(call.message) for call in executors.calls() if call.state is CallState.QUEUED}

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import os
 
-RUN, DROP = b"R", b"D"
+RUN = b"R"
+DROP = b"D"
 _MOST = 65536
 
 

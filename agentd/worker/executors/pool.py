@@ -25,7 +25,8 @@ OVERLAP = 7
 _BACKOFF = Backoff(1.0, 300.0)
 """First and longest delay, in seconds, after a failed start."""
 # To look up a member takes as long as a call of a function.
-_READY, _RETIRING = Phase.READY, Phase.RETIRING
+_READY = Phase.READY
+_RETIRING = Phase.RETIRING
 
 
 class Pool:
@@ -53,7 +54,7 @@ class Pool:
         self._is_stopped = False
         self._version = 0
         self._renewals = 0
-        """Number of executors that have done their share of calls, and whose successors are not ready."""
+        """Number of executors that have run their share of calls, without a ready successor."""
 
     def __iter__(self) -> Iterator[Executor]:
         """Iterate over the living executors."""
@@ -66,7 +67,8 @@ class Pool:
     def resize(self, spec: ProcessorSpec, concurrency: int) -> None:
         """Set the number of calls at once; `adjust` starts and retires executors for it.
 
-        An executor with many calls is replaced as soon as it retires, so for a while there are more than `size`.
+        An executor with many calls is replaced as soon as it retires, so for a while there are more
+        than `size`.
         """
         self.size = spec.executors_for(concurrency)
         self.limit = concurrency if spec.calls_per_executor > 1 else 0
@@ -97,14 +99,15 @@ class Pool:
         return [e for e in self._executors.values() if e.process.phase is _READY]
 
     def count_serving(self) -> int:
-        """Return how many executors serve; a routine replacement is no interruption of the service."""
+        """Return how many executors serve; a routine replacement does not interrupt the service."""
         serving = len(self.serving_executors())
         return max(serving, min(self.size, serving + self._renewals))
 
     def within_size(self) -> list[Executor]:
         """Return the executors that may have calls now.
 
-        Without `limit`, a retiring one keeps its place until its calls end, so that the concurrency is not exceeded.
+        Without `limit`, a retiring one keeps its place until its calls end, so that the concurrency
+        is not exceeded.
         """
         serving = self.serving_executors()
         if self.limit or len(serving) == len(self._executors):
@@ -171,7 +174,7 @@ class Pool:
         self.stop_if_idle(executor)
 
     def renew(self, executor: Executor) -> None:
-        """Give no more calls to an executor that has done its share; `adjust` starts its successor."""
+        """Give no more calls to an executor that has run its share; `adjust` starts another."""
         if executor.process.phase is _READY:
             executor.process.phase = _RETIRING
             self._renewals += 1
@@ -191,16 +194,17 @@ class Pool:
             self.retire(executor)
 
     def stop(self) -> None:
-        """Retire all executors and start no others; those that have not loaded the code are killed."""
+        """Retire all executors and start no others; kill those that have not loaded the code."""
         self._is_stopped = True
         self._renewals = 0
         is_needed = bool(self.suspects.groups)  # they are among the calls that the worker waits for
         for executor in self.serving_executors():
             if executor.calls or not is_needed:
                 self.retire(executor)
-        for executor in () if is_needed else self._in_phase(Phase.STARTING, Phase.BROKEN):
-            executor.process.kill()
-            self.remove_dead(executor)
+        if not is_needed:
+            for executor in self._in_phase(Phase.STARTING, Phase.BROKEN):
+                executor.process.kill()
+                self.remove_dead(executor)
 
     def choose(self, now: float, ahead: int, packed: int) -> Executor | None:
         """Return the executor with the best rank for the next call, or None."""
@@ -225,7 +229,7 @@ class Pool:
             self._selector.modify(process.socket, events, (executor, None))
 
     def kill_late(self, now: float) -> None:
-        """Kill the executors that take too long to start, or that the user's code keeps from exiting."""
+        """Kill the executors that start too slowly, or that the user's code keeps from exiting."""
         for executor in self:
             process = executor.process
             if process.phase is Phase.STARTING and now - process.since > START_LIMIT:

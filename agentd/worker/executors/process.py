@@ -60,7 +60,8 @@ class ExecutorProcess:
     """Whether frames wait until its socket has room."""
     reads_short_calls = False
     """Whether its READY offers ROUTE and SHORT_CALL."""
-    blocked_at, blocked_until = "", 0.0
+    blocked_at = ""
+    blocked_until = 0.0
     """The line that last blocked its event loop, and until when that is reported."""
 
     def __init__(self, number: int, launch: Launch, now: float, memory: int = 0) -> None:
@@ -74,7 +75,8 @@ class ExecutorProcess:
         finally:
             self.permits.hand_over()
         self.socket = self._process.link
-        self.stdout, self.stderr = self._process.stdout, self._process.stderr
+        self.stdout = self._process.stdout
+        self.stderr = self._process.stderr
         self._streams = _poller(self.stdout, self.stderr)
         self._decoders = {
             stream: getincrementaldecoder("utf-8")("replace")
@@ -158,7 +160,7 @@ class ExecutorProcess:
         self._process.end()
 
     def release_gpus(self) -> bool:
-        """Release its GPUs if none of its processes is left to use them; return whether it has none."""
+        """Release its GPUs if none of its processes is left; return whether it has no GPUs now."""
         process = self._process
         if self.gpus.gpus and (
             bool(find_group(process.pid, process.token))

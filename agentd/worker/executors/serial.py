@@ -1,6 +1,7 @@
-"""The executor that runs one call at a time; calls of milliseconds are queued behind the running one.
+"""The executor that runs one call at a time; calls of milliseconds are queued behind that one.
 
-Frames and printed text carry no call ID: they belong to the first call. A timeout or a cancellation ends the process.
+Frames and printed text carry no call ID: they belong to the first call. A timeout or a cancellation
+ends the process.
 """
 
 from __future__ import annotations
@@ -30,8 +31,10 @@ log = logging.getLogger(__name__)
 RECALL_AFTER = 0.05
 """Seconds that a call may run before the calls queued behind it are recalled."""
 # To look up a member takes as long as a call of a function.
-_DONE, _SHORT_CALL = Kind.DONE, Kind.SHORT_CALL
-_QUEUED, _ENDED = CallState.QUEUED, CallState.ENDED
+_DONE = Kind.DONE
+_SHORT_CALL = Kind.SHORT_CALL
+_QUEUED = CallState.QUEUED
+_ENDED = CallState.ENDED
 
 
 class SerialExecutor:
@@ -55,7 +58,7 @@ class SerialExecutor:
         """Number of calls since the last `flush`."""
         self._route: CallRoute | None = None
         self._input = ("", False)
-        """With `_route`, what the last ROUTE frame described: content type, and whether it is named."""
+        """With `_route`, what the last ROUTE frame described: content type, and if it is named."""
 
     def running_calls(self) -> Sequence[ActiveCall]:
         """Return its first call."""
@@ -64,7 +67,8 @@ class SerialExecutor:
     def rank(self, now: float, ahead: int, packed: int) -> int | None:
         """Prefer the least loaded executor, but fill one with up to `packed` calls first.
 
-        Nothing is queued behind a call that has been running for a while, since its duration is unknown.
+        Nothing is queued behind a call that has been running for a while, since its duration is
+        unknown.
         """
         count = len(self.calls)
         if count and (count >= ahead or now - self.calls[0].started >= AHEAD_SECONDS):
@@ -207,7 +211,7 @@ class SerialExecutor:
             self._end_all(self.interruption.outcome())
 
     def _interrupt(self, number: int, outcome: MakeOutcome) -> None:
-        """Raise an exception in the running call; `outcome` is reported when the process has ended."""
+        """Raise an exception in the running call; `outcome` is reported when the process ends."""
         if self.interruption:
             return
         self._recall()
@@ -221,7 +225,7 @@ class SerialExecutor:
         self.process.send(Kind.STOP, {})
 
     def _retire(self, outcome: dict[str, Any]) -> None:
-        """Take no further calls: the process exits after the running one, whose outcome has this head."""
+        """Take no further calls: the process exits after the running one, which has `outcome`."""
         if "is_last" not in outcome:
             number = self.process.number
             log.warning("replacing executor %d: tasks of a failed call did not end", number)
@@ -255,6 +259,6 @@ class SerialExecutor:
         self._end_all(outcome)
 
     def _end_all(self, outcome: CallEnd) -> None:
-        """Report the outcome of the running call of a dead process; those behind it have not started."""
+        """Report the outcome of a dead process's running call; those behind it have not started."""
         self._return_last(len(self.calls) - 1)
         self._callbacks.ended([self._finish(outcome)])

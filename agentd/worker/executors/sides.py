@@ -1,7 +1,7 @@
 """The executors of both sides of a rollout, behind the interface of one manager.
 
-A worker uses this in place of its manager only while a canary has executors, so other calls do not pay for it.
-The prefetch is that of the stable side, plus what the canary holds.
+A worker uses this in place of its manager only while a canary has executors, so other calls do not
+pay for it. The prefetch is that of the stable side, plus what the canary holds.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import with_code_of
 
-HANG_SECONDS, HANG_CALLS = 10.0, 10
-"""The time after which a call of a canary counts as hanging: seconds, and mean calls of the stable side."""
+HANG_SECONDS = 10.0
+"""Least seconds after which a call of a canary counts as hanging."""
+HANG_CALLS = 10
+"""The same in mean durations of the calls of the stable side."""
 
 
 class Sides:
@@ -66,7 +68,8 @@ class Sides:
     def assign(self, assignment: Assignment, identity: Identity, generation: int) -> None:
         """Begin or end a canary; `generation` is that of the executors of the stable side.
 
-        A promoted canary keeps its runs until these are replaced, so that no run returns to the previous code.
+        A promoted canary keeps its runs until these are replaced, so that no run returns to the
+        previous code.
         """
         side = assignment.canary
         spec = assignment.processor.spec
@@ -106,7 +109,7 @@ class Sides:
             self._canary.executors.pool.stop()
 
     def maintain(self, limit: float) -> None:
-        """Maintain all pools; end a canary that has failed, and forget former ones without executors."""
+        """Maintain all pools; end a failed canary, and forget former ones without executors."""
         if canary := self._canary:
             canary.check(self._hang_timeout())
             if canary.is_loaded or canary.failure:
@@ -133,7 +136,8 @@ class Sides:
     def window(self) -> int:
         """Return the window of the stable side plus the calls that canaries hold.
 
-        For short calls it changes in steps, because each change makes RabbitMQ start or cancel a consumer.
+        For short calls it changes in steps, because each change makes RabbitMQ start or cancel a
+        consumer.
         """
         window = self.stable.window()
         held = sum(len(manager.calls()) for manager in self._managers[1:])

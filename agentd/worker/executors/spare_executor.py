@@ -1,7 +1,8 @@
 """The executor that a spare worker starts before it knows its deployment.
 
-The start of Python is the longest part of a first call. Until it gets its setup, an executor has loaded
-no code of users. It serves only a processor that would have started exactly the same process.
+The start of Python is the longest part of a first call. Until it gets its setup, an executor has
+loaded no code of users. It serves only a processor that would have started exactly the same
+process.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Finds the call that ends its executor among the many that ran in it. Pure.
 
-The calls of a dead executor run again in groups, each in a new executor that takes no other call. A group
-that dies again is divided again, and only a call that dies alone uses an attempt. Among 500 calls that takes
-five rounds, and three quarters of the others run again only once.
+The calls of a dead executor run again in groups, each in a new executor that takes no other call. A
+group that dies again is divided again, and only a call that dies alone uses an attempt. Among 500
+calls that takes five rounds, and three quarters of the others run again only once.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Suspects:
 
     def withdraw(self, matches: Callable[[Message], bool]) -> list[ActiveCall]:
         """Remove and return the calls that match."""
-        found = [call for call in self if matches(call.message)]
+        withdrawn = [call for call in self if matches(call.message)]
         kept = ([call for call in group if not matches(call.message)] for group in self.groups)
         self.groups = deque(filter(None, kept))
-        return found
+        return withdrawn

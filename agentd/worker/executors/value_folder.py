@@ -1,7 +1,7 @@
 """The folder through which a worker and its executors pass large values as files.
 
-Executors write `ID.out` and read `ID.in` in `shared`. They may be less trusted than the worker, which
-therefore only renames files into and out of that folder, and works on them in `private`.
+Executors write `ID.out` and read `ID.in` in `shared`. They may be less trusted than the worker,
+which therefore only renames files into and out of that folder, and works on them in `private`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,10 @@ log = logging.getLogger(__name__)
 
 
 class ValueFolder:
-    """Its methods block, and raise the errors of `transfers`; with `may_link`, executors get no copies."""
+    """Its methods block, and raise the errors of `transfers`.
+
+    With `may_link`, executors get no copies.
+    """
 
     def __init__(self, control: Control, network: str, shared: Path, *, may_link: bool) -> None:
         self._control = control
@@ -57,7 +60,7 @@ class ValueFolder:
         self._control.store.values.share([value_id], self._network)
 
     def checked_input(self, call: ActiveCall) -> Sequence[bytes]:
-        """Return the JSON of each part of a fetched input, if its socket has schemas to check it against.
+        """Return the JSON of each part of a fetched input, if its socket has schemas for it.
 
         Raises:
             TooLarge, Malformed: it cannot be checked.
@@ -66,8 +69,9 @@ class ValueFolder:
             return ()
         reader = ValueReader(lambda value_id: f"{self._shared}/{value_id}{FETCHED}")
         bodies = [part.body if part.content_type == JSON else b"" for part in call.input_parts()]
-        found = (reference for body in bodies for reference in references_in(body))
-        if sum(item["size"] for item in found if item["type"] not in FORMATS) > MAX_RESULT:
+        references = (reference for body in bodies for reference in references_in(body))
+        sizes = (reference["size"] for reference in references if reference["type"] not in FORMATS)
+        if sum(sizes) > MAX_RESULT:
             raise TooLarge(f"a schema checks at most {MAX_RESULT >> 20} MiB of JSON")
         try:
             return [
@@ -127,25 +131,25 @@ class ValueFolder:
             delete(self.withdraw(ids_in(call.input.body), [call.message.id]))
 
     def _take(self, name: str) -> Path | None:
-        """Return the file of an executor in the private folder, where an earlier attempt may have left it."""
+        """Return an executor's file in the private folder; an earlier attempt may have left it."""
         path = self._private / name
         with suppress(FileNotFoundError):
             (self._shared / name).rename(path)
-            found = path.lstat()
-            if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
+            status = path.lstat()
+            if not stat.S_ISREG(status.st_mode) or status.st_nlink != 1:
                 _remove(path)  # a link would let code store the files of the worker's user
         return path if path.exists() else None
 
     def withdraw(self, ids: Iterable[str] = (), calls: Iterable[str] = ()) -> list[Path]:
-        """Take fetched values, and all that calls left, from the executors; return what `delete` gets.
+        """Take fetched values, and all that calls left, from executors; return paths to `delete`.
 
         This is fast, whereas deleting a large file is not.
         """
         names = [f"{value_id}{FETCHED}" for value_id in ids]
         with suppress(OSError):
             if prefixes := tuple(map(id_prefix, calls)):
-                found = os.listdir(self._shared)  # noqa: PTH208 - only names are needed
-                names += [n for n in found if n.startswith(prefixes) and not n.endswith(FETCHED)]
+                listed = os.listdir(self._shared)  # noqa: PTH208 - only names are needed
+                names += [n for n in listed if n.startswith(prefixes) and not n.endswith(FETCHED)]
         paths = []
         for name in names:
             with suppress(OSError):
@@ -157,8 +161,9 @@ def _warn_of_links(path: Path) -> None:
     """Warn if a value that is small enough to be a mail contains the link of an approval."""
     if path.stat().st_size <= MAX_SENT and hide_links_in_body(body := path.read_bytes()) != body:
         log.warning(
-            "the large value %s contains the link of an approval, which accounts with the role viewer"
-            " can read in the store; pass the link beside the large part",
+            "the large value %s contains the link of an approval, "
+            "which accounts with the role viewer can read in the store; "
+            "pass the link beside the large part",
             path.stem,
         )
 
@@ -177,7 +182,10 @@ def _remove(path: Path) -> None:
 
 
 def ids_of(outcome: CallEnd) -> list[str]:
-    """Return the stored values that an outcome records or sends; calls and a retry may also follow a failure."""
+    """Return the stored values that an outcome records or sends.
+
+    Calls and a retry may also follow a failure.
+    """
     results = () if outcome.failure else (outcome.result, *(outcome.outputs or ()))
     bodies = [result.body for result in results]
     bodies += [send.arguments.encode() for send in (*outcome.sends, outcome.retry) if send]

@@ -1,8 +1,9 @@
 """Admission: the one step between the arrival of a call and its start.
 
-Every call passes the same rules, whether it was delivered, offered, run as an eager step or queued in a local run.
-The first rule that returns a decision ends the check. Rules do no input or output: the caller of `admit` commits
-the calls that ended, and passes those that needed the database to `admit` again.
+Every call passes the same rules, whether it was delivered, offered, run as an eager step or queued
+in a local run. The first rule that returns a decision ends the check. Rules do no input or output:
+the caller of `admit` commits the calls that ended, and passes those that needed the database to
+`admit` again.
 """
 
 from __future__ import annotations
@@ -48,10 +49,13 @@ from flowctl.portable.formats.references import MARK, SIGN
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
 _tags = attrgetter("message.tags")
-_SOON, _FETCHED_AHEAD = 1e-6, 8
+_SOON = 1e-6
+_FETCHED_AHEAD = 8
 _rank = attrgetter("route.rank")
 # To look up a member takes as long as a call of a function.
-_RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
+_RECEIVED = CallState.RECEIVED
+_WAITING = CallState.WAITING
+_READY = CallState.READY
 _ARRIVING = (_RECEIVED, CallState.LOOKING_UP)
 
 
@@ -68,11 +72,15 @@ class Action(Enum):
     WAIT = auto()
     """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
     STAND_ASIDE = auto()
-    """Only for `START_RULES`: the call waits for the rate of its socket, and those of other sockets pass."""
+    """Only for `START_RULES`: the call waits for its socket's rate; other sockets' calls pass."""
 
 
 Decision = CallEnd | Failure | Arrival | HeldCall | Action
-"""An outcome, which may be retried; a refusal, which is not; a value for a join; a call to store; or another action."""
+"""What a rule decides.
+
+It is an outcome, which may be retried; a refusal, which is not; a value for a join; a call to
+store; or another action.
+"""
 Rule = Callable[[ActiveCall, "Admission"], Decision | None]
 
 
@@ -90,7 +98,7 @@ def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
 
 
 def pass_on_result(call: ActiveCall, admission: Admission) -> Decision | None:
-    """End a message with the outcome of a composition: it is no input, so no rule of its socket applies."""
+    """End a message with a composition's outcome: it is no input, so no socket rule applies."""
     if call.message.plug != RESULT_PLUG:
         return None
     if call.state is _RECEIVED and call.may_be_duplicate:
@@ -160,21 +168,21 @@ def give_back_paused(call: ActiveCall, admission: Admission) -> Decision | None:
 def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
     """Hold calls until the rates of their socket and of the processor allow the next one."""
     if admission.socket_rates:
-        own = admission.socket_rates.get(call.route.socket.name)
-        if own and own.wait(admission.now):
+        socket_rate = admission.socket_rates.get(call.route.socket.name)
+        if socket_rate and socket_rate.wait(admission.now):
             return Action.STAND_ASIDE
     rate = admission.rate
     return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
 
 
 def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
-    """Give back a held call that was taken so long ago that its lease may have ended, as in a frozen worker."""
+    """Give back a held call taken so long ago that its lease may be over, as in a frozen worker."""
     is_stale = call.place and admission.now - call.delivered > _TAKEN_FOR
     return Action.GIVE_BACK if is_stale else None
 
 
 def give_back_former_batch(call: ActiveCall, admission: Admission) -> Decision | None:
-    """Give back a call for a batch whose socket was renamed, moved or removed while the call was prepared."""
+    """Give back a call for a batch whose socket was renamed, moved or removed meanwhile."""
     socket = call.route.socket
     is_former = socket.spec.batch and admission.batch_tasks.get(socket.name) != socket.spec.task
     return Action.GIVE_BACK if is_former else None
@@ -192,7 +200,7 @@ def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
     if not message.scheduled or message.attempt > 1 or call.is_recorded or call.parts:
         return None
     sockets = admission.assignment.sockets if admission.assignment else ()
-    socket = next((own for own in sockets if own.id == call.route.socket.id), None)
+    socket = next((present for present in sockets if present.id == call.route.socket.id), None)
     if socket is None or message.sent_at is None:
         return None
     schedule = socket.spec.schedule
@@ -296,7 +304,10 @@ class Decisions(Struct):
                 self._add_action(call, decision)
 
     def add_tags(self, call: ActiveCall, rows: list[TagRow]) -> None:
-        """Add the tags of a call. A repeated key may have another input, so these wait until it is known to run."""
+        """Add the tags of a call.
+
+        A repeated key may have another input, so these wait until it is known to run.
+        """
         if call.state is CallState.STORING and call.message.keyed and not call.message.again:
             call.keyed_tags = rows
         elif call.state is not CallState.LOOKING_UP:
@@ -320,7 +331,7 @@ class Decisions(Struct):
 
 
 def _bucket(present: TokenBucket | None, rate: Rate | None, workers: int) -> TokenBucket:
-    """Return the bucket for a rate: the present one, with its tokens, if the limits are the same."""
+    """Return the bucket for a rate: the present one, with its tokens, if the limits are equal."""
     return present if present and present.limits == (rate, workers) else TokenBucket(rate, workers)
 
 
@@ -328,7 +339,8 @@ class Admission:
     """The calls of one processor that wait for their start, and what the rules read."""
 
     def __init__(self, executors: Executors, clock: Clock) -> None:
-        self.executors, self.clock = executors, clock
+        self.executors = executors
+        self.clock = clock
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
         self.batch_tasks: dict[str, str] = {}
@@ -361,9 +373,13 @@ class Admission:
         self.assignment = assignment
         self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
         self.paused = frozenset(socket.name for socket in assignment.sockets if socket.paused)
-        self.batch_tasks = {own.name: own.spec.task for own in assignment.sockets if own.spec.batch}
+        self.batch_tasks = {
+            socket.name: socket.spec.task for socket in assignment.sockets if socket.spec.batch
+        }
         self._tag_paths = {
-            own.name: paths_checksum(own.spec.tags) for own in assignment.sockets if own.spec.tags
+            socket.name: paths_checksum(socket.spec.tags)
+            for socket in assignment.sockets
+            if socket.spec.tags
         }
         is_joined = any(socket.spec.join.field for socket in assignment.sockets)
         is_delayed = any(plug.spec.delay.until for plug in assignment.inbound)
@@ -391,8 +407,9 @@ class Admission:
         self.put_back(former.waiting if former else ())
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
-        """Add calls that are new or return from the database, and start as many waiting ones as possible."""
-        self.now, decisions = now, Decisions()
+        """Add calls that are new or back from the database, and start all that can start."""
+        self.now = now
+        decisions = Decisions()
         if self._has_paths or self.reading.entries:
             calls = self._with_fields(calls, decisions)
         calls = self._behind.pass_on(calls)
@@ -416,7 +433,7 @@ class Admission:
         return decisions
 
     def _with_fields(self, calls: Collection[ActiveCall], decisions: Decisions) -> list[ActiveCall]:
-        """Return the calls in which the rules see all fields; the others follow in a later `admit`."""
+        """Return the calls whose fields the rules all see; the others follow in a later `admit`."""
         passed = self.reading.pass_on(calls, lambda call: end_cancelled(call, self), self.clock.now)
         decisions.reads = passed.reads
         decisions.early = passed.early
@@ -449,16 +466,18 @@ class Admission:
     def _unrecorded_tags(
         self, calls: Collection[ActiveCall]
     ) -> list[tuple[ActiveCall, list[TagRow]]]:
-        found = []
-        for call in calls if self._tag_paths or any(map(_tags, calls)) else ():
+        if not (self._tag_paths or any(map(_tags, calls))):
+            return []
+        tagged = []
+        for call in calls:
             message = call.message
             paths = self._tag_paths.get(call.route.socket.name, 0)
             # A message that is sent again may have an edited input.
             is_missing = message.tags or (paths and (message.tagged != paths or message.again))
             is_input = call.place is None and message.plug != RESULT_PLUG
             if is_missing and is_input and call.state in _ARRIVING:
-                found.append((call, arriving_tags(call, self.arguments(call))))
-        return found
+                tagged.append((call, arriving_tags(call, self.arguments(call))))
+        return tagged
 
     def _resume(self, call: ActiveCall, decisions: Decisions) -> None:
         # In any other state it was cancelled or returned meanwhile.
@@ -485,7 +504,8 @@ class Admission:
             for rule in START_RULES:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
-                    # It keeps its place while it is counted, so that no other takes the free executor.
+                    # It keeps its place while it is counted, so that no other takes the free
+                    # executor.
                     has_left = decision not in (Action.WAIT, Action.COUNT_START, Action.FETCH)
                     break
             else:
@@ -503,12 +523,16 @@ class Admission:
     def _include_next(
         self, waiting: deque[ActiveCall], decision: Decision, decisions: Decisions
     ) -> None:
-        """Apply what the first call waits for to those behind it, where one at a time would be slow."""
-        mine = self.assignment
+        """Apply what the first call waits for to those behind it, where one by one is slow."""
+        assignment = self.assignment
         if decision is Action.FETCH:
             decisions.fetches += islice(waiting, _FETCHED_AHEAD)
-        elif decision is Action.COUNT_START and mine and mine.processor.spec.calls_per_executor > 1:
-            for call in islice(waiting, 1, mine.deployment.concurrency):
+        elif (
+            decision is Action.COUNT_START
+            and assignment
+            and assignment.processor.spec.calls_per_executor > 1
+        ):
+            for call in islice(waiting, 1, assignment.deployment.concurrency):
                 if call.suspect and call.state is _WAITING:
                     call.suspect = False
                     decisions.starts.append(call)
@@ -530,7 +554,7 @@ class Admission:
         return self.rate.wait(now)
 
     def next_start(self, now: float) -> float:
-        """Return the seconds until a rate lets a waiting call start; 0 if no call waits for a rate."""
+        """Return the seconds until a rate lets a waiting call start; 0 if none waits for a rate."""
         delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.rate_limited]
         is_waiting = self.waiting or (self.canary and self.canary.waiting)
         if is_waiting and (delay := self.delay(now)):
@@ -540,11 +564,11 @@ class Admission:
     def rate_window(
         self, socket: str, running: Sequence[ActiveCall], most: int, seconds: float
     ) -> int:
-        """Return how many calls the rate of a socket lets a worker hold for some seconds, up to `most`."""
+        """Return how many calls a socket's rate lets a worker hold for `seconds`, up to `most`."""
         if not (rate := self.socket_rates.get(socket)):
             return most
-        own = sum(call.route.socket.name == socket for call in running)
-        return min(most, rate.window(own, seconds))
+        running_count = sum(call.route.socket.name == socket for call in running)
+        return min(most, rate.window(running_count, seconds))
 
     def is_limited(self, now: float) -> bool:
         """Return whether any rate would delay a call."""
@@ -557,7 +581,7 @@ class Admission:
             (line.waiting if line and line.gets(call) else self.waiting).appendleft(call)
 
     def withdraw(self, *, keeps_canary: bool = False) -> list[ActiveCall]:
-        """Remove and return all waiting calls; with `keeps_canary`, not the recent ones in its line."""
+        """Remove and return all waiting calls; `keeps_canary` leaves its line's recent ones."""
         aside = self.canary.withdraw(self.now, only_overdue=keeps_canary) if self.canary else []
         calls = [*chain.from_iterable(self.rate_limited.values()), *aside, *self.waiting]
         self.rate_limited.clear()
@@ -574,7 +598,9 @@ class Admission:
         self.put_back([call for call in calls if call.route.socket.name not in self.paused])
         paused = [call for call in calls if call.route.socket.name in self.paused]
         sockets = self.assignment.sockets if self.assignment else ()
-        unheld = {own.name for own in sockets if own.paused and not own.spec.has_partitions}
+        unheld = {
+            socket.name for socket in sockets if socket.paused and not socket.spec.has_partitions
+        }
         return paused + self.withdraw_arriving(unheld)
 
     def withdraw_cancelled(self) -> Decisions:

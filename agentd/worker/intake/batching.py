@@ -1,7 +1,7 @@
 """Collects the admitted calls of sockets with `batch`, and decides when a batch starts. Pure.
 
-An executor gets a batch as one call, whose `members` are the real ones. So every kind of executor runs batches,
-and applies timeouts and memory limits to them as a whole.
+An executor gets a batch as one call, whose `members` are the real ones. So every kind of executor
+runs batches, and applies timeouts and memory limits to them as a whole.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from flowctl.model.networks.limits import Batch
 from flowctl.portable.formats.references import full_size
 
 MAX_BYTES = 64 << 20
-"""Of all inputs of a batch, with the stored values that they refer to; a single value may be larger."""
+"""Of all inputs of a batch, with the stored values they refer to; one value may be larger."""
 _REDELIVERED_WAIT = 0.05
 """Most seconds that a call waits for others if it may have done so in another worker."""
 _BEFORE_EXPIRY = 1.0
@@ -97,7 +97,7 @@ class OpenBatch:
 
 
 def batch_of(members: Sequence[ActiveCall]) -> ActiveCall:
-    """Return the call that runs these calls of one socket; its message is a copy of the first one's."""
+    """Return the call that runs these calls of one socket, with a copy of the first's message."""
     first = members[0]
     inputs = Value(b"".join([member.input.body for member in members]))
     batch = ActiveCall([], copy(first.message), first.route, first.received_at)

@@ -1,7 +1,7 @@
 """Which runs belong to the canary of a rollout, and its calls that wait for their start. Pure.
 
-They wait in a separate line, so that a canary that is slow, or still loads its code, holds back no call of the
-stable side.
+They wait in a separate line, so that a canary that is slow, or still loads its code, holds back no
+call of the stable side.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from flowctl.model.ids import was_made_before
 from flowctl.model.networks.flow import Task
 
 EARLIER_RUNS = 1800.0
-"""Seconds before the division in which runs are recognised as older; they may have passed the stable side."""
+"""Seconds before the division in which runs are recognised as older.
+
+They may have passed the stable side.
+"""
 _LONGEST_WAIT = current().claim_after
 
 
@@ -47,20 +50,23 @@ class CanaryLine:
     def take_from(
         self, waiting: deque[ActiveCall], arrived: Iterable[ActiveCall]
     ) -> deque[ActiveCall]:
-        """Move the calls that have arrived for the canary from `waiting` to its line; return the others.
+        """Move the canary's new calls from `waiting` to its line; return the others.
 
         They count for the canary even if they are refused before their start.
         """
-        mine = {id(call): call for call in arrived if self.gets(call)}
-        if not mine:
+        of_canary = {id(call): call for call in arrived if self.gets(call)}
+        if not of_canary:
             return waiting
-        for call in mine.values():
+        for call in of_canary.values():
             call.version = self.side.processor.network_version
-        self.waiting += (call for call in waiting if id(call) in mine)
-        return deque(call for call in waiting if id(call) not in mine)
+        self.waiting += (call for call in waiting if id(call) in of_canary)
+        return deque(call for call in waiting if id(call) not in of_canary)
 
     def is_overdue(self, now: float) -> bool:
-        """Return whether its first call must return to the broker, which waits only so long for an acknowledgement."""
+        """Return whether its first call must return to the broker.
+
+        The broker waits only so long for an acknowledgement.
+        """
         return bool(self.waiting) and now - self.waiting[0].delivered > _LONGEST_WAIT
 
     def withdraw(self, now: float, *, only_overdue: bool) -> list[ActiveCall]:

@@ -22,7 +22,7 @@ class Cancellations:
         self._held: Held = {}
         self._left: Held = {}
         self.unconfirmed = 0
-        """The position in the order of cancellations that is not confirmed yet; 0 if there is none."""
+        """The position in the order of cancellations that is not confirmed yet; 0 for none."""
 
     def take(self, ids: Iterable[str]) -> None:
         """Add ids."""
@@ -51,7 +51,7 @@ class Cancellations:
             self.ids.clear()
         self.take(ids)
         self._held = held
-        self._left = {key: item for key, item in held.items() if self.covers(item.message)}
+        self._left = {key: call for key, call in held.items() if self.covers(call.message)}
         self.unconfirmed = position
 
     def position_to_confirm(self, held: Held, ending: Container[int] = ()) -> int:
@@ -60,9 +60,9 @@ class Cancellations:
         `ending` has the identities of calls that end with their batch, and cannot start again.
         """
         self._left = {
-            key: item
-            for key, item in self._left.items()
-            if held.get(key) is item and not (id(item) in ending or self._may_finish(item.message))
+            key: call
+            for key, call in self._left.items()
+            if held.get(key) is call and not (id(call) in ending or self._may_finish(call.message))
         }
         if self._left:
             return 0

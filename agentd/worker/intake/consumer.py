@@ -2,9 +2,10 @@
 
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
 long calls, a worker would receive them one at a time. The calls that wait for the rate of their
-socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of the prefetch.
-Calls that wait for room in a full queue would fill it, too, so their socket then moves to a separate lane.
-Each lane has further ones for high and low priorities, with the same prefetch.
+socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of
+the prefetch. Calls that wait for room in a full queue would fill it, too, so their socket then
+moves to a separate lane. Each lane has further ones for high and low priorities, with the same
+prefetch.
 """
 
 from __future__ import annotations
@@ -22,13 +23,16 @@ from flowctl.clock import Clock
 from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 
-CALLS, GATHERS = "calls", "gathers"
-"""The shared lanes; the others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
+CALLS = "calls"
+GATHERS = "gathers"
+"""The shared lanes; others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
 _LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
-ACK_DELAY, MAX_ACK_DELAY = 0.02, 0.25
-"""Seconds for which `ack_later` collects acknowledgements: after the last one, and after the first."""
+ACK_DELAY = 0.02
+"""Seconds for which `ack_later` collects acknowledgements after the last one."""
+MAX_ACK_DELAY = 0.25
+"""The same after the first one."""
 _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
@@ -44,8 +48,8 @@ def ranked_lane(lane: str, rank: int) -> str:
 class Consumer:
     """The subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
 
-    Each subscription numbers its tags separately: here those of all lanes but the first are negative,
-    and contain the number of their lane.
+    Each subscription numbers its tags separately: here those of all lanes but the first are
+    negative, and contain the number of their lane.
     """
 
     def __init__(
@@ -103,12 +107,15 @@ class Consumer:
                 self._subscriptions = {**self._subscriptions, number: subscription}
 
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
-        self._receive([structs.replace(item, tag=_in_lane(item.tag, number)) for item in batch])
+        self._receive(
+            [structs.replace(delivery, tag=_in_lane(delivery.tag, number)) for delivery in batch]
+        )
 
     def window(self, windows: Mapping[str, int], moved: Iterable[tuple[str, Tag]] = ()) -> None:
         """Set the prefetch of lanes.
 
-        `moved` are deliveries with their queues. They do not count for a lane that their queue has left.
+        `moved` are deliveries with their queues. They do not count for a lane that their queue has
+        left.
         """
         lanes = list(self._queues)
         before = [self._prefetch_of(lane) for lane in lanes]
@@ -128,11 +135,11 @@ class Consumer:
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
         for number, subscription in self._subscriptions.items():
-            if mine := _tags_of(tags, number):
-                subscription.ack(mine)
+            if lane_tags := _tags_of(tags, number):
+                subscription.ack(lane_tags)
 
     def room_for_ended(self) -> int:
-        """Return how many ended calls may stay unacknowledged without delaying further deliveries."""
+        """Return how many ended calls may stay unacknowledged without delaying deliveries."""
         return self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
 
     def ack_later(self, tags: Sequence[Tag]) -> None:
@@ -166,11 +173,14 @@ class Consumer:
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
         for number, subscription in self._subscriptions.items():
-            if mine := _tags_of(tags, number):
-                subscription.nack(mine)
+            if lane_tags := _tags_of(tags, number):
+                subscription.nack(lane_tags)
 
     def flush(self) -> None:
-        """Wait until the deliveries that have reached this process are received, in all lanes; they share a thread."""
+        """Wait until the deliveries that have reached this process are received, in all lanes.
+
+        The lanes share a thread.
+        """
         self._subscriptions[0].flush()
 
     def close(self) -> None:
@@ -192,4 +202,8 @@ def _tags_of(tags: Sequence[Tag], number: int) -> Sequence[Tag]:
     """Return the tags of one lane, as its subscription knows them."""
     if not number:
         return [tag for tag in tags if tag[1] >= 0]
-    return [(-era, -own // _LANES) for era, own in tags if own < 0 and -own % _LANES == number]
+    return [
+        (-era, -serial // _LANES)
+        for era, serial in tags
+        if serial < 0 and -serial % _LANES == number
+    ]

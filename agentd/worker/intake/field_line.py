@@ -39,7 +39,7 @@ class Passed(NamedTuple):
 
 
 class FieldLine:
-    """Later calls of the same socket wait, too, so that limits, joins and debouncing keep their order."""
+    """Later calls of the same socket wait, too, to keep the order of limits, joins and debounce."""
 
     def __init__(self, arguments: Callable[[ActiveCall], Sequence[Argument]]) -> None:
         self._arguments = arguments
@@ -102,8 +102,9 @@ class FieldLine:
         given = bound_input(call, parameters)
         is_new = call.state is CallState.RECEIVED
         fields = []
-        for path in spec.tags.values() if is_new else ():
-            fields += unread(path, given, message.argument, parameters=parameters)
+        if is_new:
+            for path in spec.tags.values():
+                fields += unread(path, given, message.argument, parameters=parameters)
         if not (is_new and is_join(call, self._arguments)):
             for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule} - {""}:
                 fields += unread(path, given, parameters=parameters)
@@ -127,7 +128,7 @@ def _unread_time(call: ActiveCall) -> list[StoredField]:
 
 
 def _delay(call: ActiveCall, now: datetime) -> float:
-    """Return the seconds until a call is due; 0 without a valid time, which the admission refuses."""
+    """Return the seconds until a call is due; 0 without a valid time, which admission refuses."""
     assert call.route.inbound is not None
     with suppress(Malformed):
         return seconds_left(call.route.inbound.spec.delay, call.message, now)

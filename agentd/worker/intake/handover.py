@@ -1,8 +1,9 @@
 """Returns the messages of a worker that reaches the broker, but not the database.
 
-It cannot record their outcomes, and the broker gives them to no other worker while it is connected. If
-the database is down for all, it must keep them: they would run a second time. The broker tells which
-is the case: the leading scheduler, which needs the database to lead, consumes the queue `LEADER_QUEUE`.
+It cannot record their outcomes, and the broker gives them to no other worker while it is connected.
+If the database is down for all, it must keep them: they would run a second time. The broker tells
+which is the case: the leading scheduler, which needs the database to lead, consumes the queue
+`LEADER_QUEUE`.
 """
 
 from __future__ import annotations
@@ -24,15 +25,18 @@ log = logging.getLogger(__name__)
 PAUSE_AFTER = 5.0
 """Seconds without the database after which a worker stops consuming."""
 LEADER_FOR = 15.0
-"""Seconds for which a leader must be seen meanwhile: after an outage of all, it may be back first."""
+"""Seconds for which a leader must be seen meanwhile: after a total outage, it may be back first."""
 INTERVAL = 1.0
 _VOID = (0, 0)
-"""Replaces a returned tag. It belongs to no connection, so the redelivery replaces it in turn, instead of
-being acknowledged as a duplicate."""
+"""Replaces a returned tag.
+
+It belongs to no connection, so the redelivery replaces it in turn, instead of being acknowledged as
+a duplicate.
+"""
 
 
 class Handover:
-    """`check` is called by the worker's thread; a separate one queries the broker during an outage."""
+    """The worker's thread calls `check`; a separate one queries the broker during an outage."""
 
     def __init__(self, control: Control, consumer: Consumer, held: Collection[ActiveCall]) -> None:
         self._control = control
@@ -43,7 +47,7 @@ class Handover:
         self._over: threading.Event | None = None
 
     def check(self) -> bool:
-        """Return the messages if others can record them; tell whether the worker must stop consuming."""
+        """Return the messages if others can record them; report whether to stop consuming."""
         lost_at = self._control.store.lost_at
         now = self._control.clock.monotonic()
         if lost_at is None or now - lost_at < PAUSE_AFTER:
@@ -56,7 +60,7 @@ class Handover:
                 target=self._watch, args=(self._over,), name="handover", daemon=True
             ).start()
         if now - self._led_since >= LEADER_FOR:
-            self._return([item for item in self._held if item.tags not in ([], [_VOID])])
+            self._return([call for call in self._held if call.tags not in ([], [_VOID])])
         return True
 
     def close(self) -> None:
@@ -65,20 +69,20 @@ class Handover:
             self._over.set()
             self._over = None
 
-    def _return(self, items: list[ActiveCall]) -> None:
-        if not items:
+    def _return(self, calls: list[ActiveCall]) -> None:
+        if not calls:
             return
-        log.warning("no database: returning %d messages for other workers", len(items))
-        self._consumer.nack([tag for item in items for tag in item.take_tags()])
-        for item in items:
-            item.tags.append(_VOID)
+        log.warning("no database: returning %d messages for other workers", len(calls))
+        self._consumer.nack([tag for call in calls for tag in call.take_tags()])
+        for call in calls:
+            call.tags.append(_VOID)
 
     def _watch(self, over: threading.Event) -> None:
         while not over.wait(INTERVAL):
             is_led = False
             with suppress(FlowError):
-                found = self._control.broker.depth([LEADER_QUEUE])
-                is_led = any(depth.consumers for depth in found.values())
+                depths = self._control.broker.depth([LEADER_QUEUE])
+                is_led = any(depth.consumers for depth in depths.values())
             if not over.is_set():
                 now = self._control.clock.monotonic()
                 self._led_since = min(self._led_since, now) if is_led else inf

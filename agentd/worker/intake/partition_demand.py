@@ -1,4 +1,4 @@
-"""What a worker wants of the sockets with partitions: their messages, to store them, and calls to run. Pure."""
+"""What a worker requests of sockets with partitions: messages to store, and calls to run. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from flowctl.model.cluster.placement import Assignment
 INTAKE_PREFETCH = 2000
 """Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""
 TAKEN_SECONDS = 0.05
-"""Seconds of work per executor that are taken ahead; a call of another partition may wait for them."""
+"""Seconds of work per executor that are taken ahead; other partitions' calls may wait for them."""
 MAX_LINGER = 0.02
 """Seconds that an outcome waits for others: the next call of its partition waits for its commit."""
 
@@ -31,7 +31,7 @@ class Demand(Struct, frozen=True):
     window: int = 0
     """How many taken calls it holds at once."""
     windows: Mapping[str, int] = {}
-    """The same for sockets with a separate lane, by their names; their calls do not count for `window`."""
+    """The same for sockets with a separate lane, by name; their calls are not in `window`."""
 
 
 class PartitionIntake:
@@ -46,7 +46,7 @@ class PartitionIntake:
         self._demand = Demand()
 
     def lanes(self, assignment: Assignment | None, lanes: Mapping[str, str]) -> dict[str, str]:
-        """Return the lanes with a separate one for each queue of the intake, and without those of another."""
+        """Return the lanes, with one for each queue of the intake and none for another intake's."""
         ordered = intake_queues(assignment)
         others = {queue: lane for queue, lane in lanes.items() if queue not in ordered}
         return others | {queue: queue for queue in ordered.keys() & self.queues}
@@ -83,15 +83,24 @@ def intake_queues(assignment: Assignment | None) -> dict[str, int]:
     for plug in assignment.inbound:
         if plug.spec.target in sockets and not plug.spec.gather:
             whole[plug.queue] = sockets[SocketName(plug.spec.target)].default_priority(plug)
-    parts = {priority_queue(q, own): own for q in whole for own in assignment.priorities.get(q, ())}
+    parts = {
+        priority_queue(queue, priority): priority
+        for queue in whole
+        for priority in assignment.priorities.get(queue, ())
+    }
     return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
 
 
 def held_lengths(assignment: Assignment) -> dict[str, int]:
-    """Return the `max_length` of the queues of the intake: with so many held calls, it leaves the rest in the queue."""
+    """Return the `max_length` of the queues of the intake.
+
+    With so many held calls, it leaves the rest in the queue.
+    """
     queues = intake_queues(assignment)
     # A sender may have the place that the held calls of such a socket need.
-    sharing = {own.name for own in assignment.sockets if own.spec.limit and own.spec.limit.name}
+    sharing = {
+        socket.name for socket in assignment.sockets if socket.spec.limit and socket.spec.limit.name
+    }
     return {
         plug.queue: plug.spec.queue.max_length
         for plug in assignment.inbound
@@ -104,8 +113,10 @@ def held_lengths(assignment: Assignment) -> dict[str, int]:
 def taken_window(pace: MeanDuration, capacity: int) -> int:
     """Return how many taken calls to hold for executors that run `capacity` calls at once.
 
-    >>> taken_window(MeanDuration(mean=0.2, seen=50), 4), taken_window(MeanDuration(mean=0.01, seen=50), 4)
-    (4, 24)
+    >>> taken_window(MeanDuration(mean=0.2, seen=50), 4)
+    4
+    >>> taken_window(MeanDuration(mean=0.01, seen=50), 4)
+    24
     """
     return capacity * (1 + int(TAKEN_SECONDS / max(pace.mean, 1e-6)) if pace.known else 1)
 
@@ -113,21 +124,23 @@ def taken_window(pace: MeanDuration, capacity: int) -> int:
 def taken_calls(
     triage: Triage, taken: Sequence[TakenCall], now: float
 ) -> tuple[list[ActiveCall], list[Place]]:
-    """Return the calls for the admission, and the places of those whose socket the worker no longer has."""
+    """Return the calls for the admission, and the places of those whose socket is gone here."""
     calls = []
     unbound = []
     queues = triage.queues()
     for held in taken:
         queue = held.queue if held.queue in queues else held.place.socket  # its plug was removed
         queue = part if (part := priority_queue(queue, held.message.priority)) in queues else queue
-        found = triage.sort([local_delivery(Outgoing(queue=queue, message=held.message))], {}, now)
-        for call in found.calls.values():
+        triaged = triage.sort(
+            [local_delivery(Outgoing(queue=queue, message=held.message))], {}, now
+        )
+        for call in triaged.calls.values():
             call.tags = []
             call.place = held.place
             call.has_expired = held.has_expired
             call.redelivered = held.starts > 1
             call.suspect = held.starts > DOUBTED_AFTER
             calls.append(call)
-        if not found.calls:
+        if not triaged.calls:
             unbound.append(held.place)
     return calls, unbound

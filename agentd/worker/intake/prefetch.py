@@ -21,7 +21,8 @@ COMMIT_BATCH = 16
 """Number of outcomes to collect before a commit, if no sender waits for them."""
 MAX_LINGER = 0.04
 """Maximum seconds that an outcome waits for others."""
-LAST_BATCH, LAST_SHARE = 256, 0.7
+LAST_BATCH = 256
+LAST_SHARE = 0.7
 """For outcomes that send nothing: their number, and the share of the held work for which they wait.
 The rest of the held calls run during the commit."""
 SHORT = 0.0001
@@ -34,7 +35,7 @@ _MEASURED = 8
 """Number of calls before the mean is used."""
 _WEIGHT = 0.05
 _TOLERATED = 10
-"""A prefetch is kept until the wanted one differs by more than this fraction of it."""
+"""A prefetch is kept until the desired one differs by more than this fraction of it."""
 
 
 @dataclass(slots=True)
@@ -80,7 +81,8 @@ def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
 def shared_window(pace: MeanDuration, concurrency: int) -> int:
     """Return the prefetch for executors with many calls.
 
-    Their calls often end together. The next ones are held already, or they would wait for a commit and the broker.
+    Their calls often end together. The next ones are held already, or they would wait for a commit
+    and the broker.
 
     >>> [shared_window(MeanDuration(mean=mean, seen=50), 500) for mean in (0.001, 0.5, 3.0, 600.0)]
     [1024, 1000, 600, 500]

@@ -1,7 +1,8 @@
-"""Decides whether a call must wait for messages of higher priorities that are still at the broker. Pure.
+"""Decides whether a call must wait for messages of higher priorities at the broker. Pure.
 
-Each priority has its own prefetch, so a worker may hold low calls while the next high ones are on their way. When
-a priority may have filled its prefetch, lower calls therefore wait until the broker has reported its queues as empty.
+Each priority has its own prefetch, so a worker may hold low calls while the next high ones are on
+their way. When a priority may have filled its prefetch, lower calls therefore wait until the broker
+has reported its queues as empty.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ _LOWEST = 2
 class Backlogs:
     """The priorities of which messages may wait at the broker.
 
-    Lanes are separate: the calls of a socket that wait for its rate or its batch hold back no other socket.
+    Lanes are separate: the calls of a socket that wait for its rate or its batch hold back no other
+    socket.
     """
 
     def __init__(self) -> None:
@@ -88,7 +90,8 @@ class Backlogs:
         """Return the queues whose ready messages are to be counted now, and passed to `report`."""
         if now < self.count_due:
             return []
-        self._is_needed, self._is_counting = False, bool(self._queues)
+        self._is_needed = False
+        self._is_counting = bool(self._queues)
         return list(self._queues)
 
     def report(self, filled: Iterable[str], now: float) -> None:
@@ -96,4 +99,5 @@ class Backlogs:
         places = [self._queues[queue] for queue in filled if queue in self._queues]
         self._ranks = dict.fromkeys(self._ranks, _LOWEST) | dict(sorted(places, reverse=True))
         self._arrived.clear()
-        self._is_counting, self._count_at = False, now + RECOUNT_AFTER * bool(places)
+        self._is_counting = False
+        self._count_at = now + RECOUNT_AFTER if places else now

@@ -1,6 +1,7 @@
-"""Keeps calls from overtaking those of their socket that were returned to the queue, as at a pause. Pure.
+"""Keeps calls from overtaking those of their socket that were requeued, as at a pause. Pure.
 
-A call that is delivered again is looked up in the database before it waits for its start, and a new one is not.
+A call that is delivered again is looked up in the database before it waits for its start, and a new
+one is not.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class ReturnedLine:
         """The redelivered calls that may still be looked up."""
 
     def pass_on(self, calls: Collection[ActiveCall]) -> Collection[ActiveCall]:
-        """Add calls that arrive or return from the database, and remove all that need not wait any longer."""
+        """Add calls that arrive or return from the database; remove all that need not wait."""
         if not (self._returned or any(map(_is_redelivered, calls))):
             return calls
         ready = [call for call in calls if call.state is not CallState.RECEIVED]

@@ -6,7 +6,7 @@ from flowctl.model.cluster.placement import Assignment
 
 
 def has_lost_socket(before: Assignment | None, after: Assignment) -> bool:
-    """Return whether a socket was removed or renamed, or calls another function or calls it in another form."""
+    """Return whether a socket was removed or renamed, or its function or form of call changed."""
     return before is not None and not _forms(before) <= _forms(after)
 
 
@@ -22,7 +22,9 @@ def new_tasks(before: Assignment, after: Assignment) -> set[str]:
 
 
 def _forms(assignment: Assignment) -> set[tuple[str, str, bool]]:
-    return {(own.name, own.spec.task, bool(own.spec.batch)) for own in assignment.sockets}
+    return {
+        (socket.name, socket.spec.task, bool(socket.spec.batch)) for socket in assignment.sockets
+    }
 
 
 def _partitioned_tasks(assignment: Assignment) -> set[str]:

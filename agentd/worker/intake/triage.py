@@ -31,7 +31,7 @@ from flowctl.model.networks.flow import Plug, Socket
 log = logging.getLogger(__name__)
 _MICROSECOND = timedelta(microseconds=1)
 _LANE_CHANGE = 0.5
-"""Seconds between two lanes of a queue, in which RabbitMQ takes back what was on its way to the first."""
+"""Seconds between two lanes of a queue, in which RabbitMQ requeues what was sent to the first."""
 
 Key = tuple[CallId, int]
 key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
@@ -81,9 +81,12 @@ class Triage:
         self.separate: frozenset[str] = frozenset()
         """The sockets with a separate lane."""
         self.unloaded: set[str] = set()
-        """New functions, whose queues wait: without its parameters, a join would run with one argument."""
+        """New functions, whose queues wait.
+
+        Without its parameters, a join would run with one argument.
+        """
         self.blocked: dict[str, float] = {}
-        """The sockets that have waited for a full queue, and from when they have a separate lane."""
+        """The sockets that have waited for a full queue, and when they get a separate lane."""
         self.lanes_due = inf
         """When `lanes` changes for the last of them."""
         self._waiting: set[str] = set()
@@ -92,7 +95,8 @@ class Triage:
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment.
 
-        A paused socket gets no routes, unless its calls are held: RabbitMQ would shuffle the returned ones.
+        A paused socket gets no routes, unless its calls are held: RabbitMQ would shuffle the
+        returned ones.
         """
         self.separate = _sockets_with_lanes(assignment)
         self._has_several_sockets = len(assignment.sockets) > 1
@@ -104,9 +108,11 @@ class Triage:
             if target := sockets.get(SocketName(plug.spec.target)):
                 routes[plug.queue] = self._route(assignment, target, plug.queue, plug)
         for queue, priorities in assignment.priorities.items():
-            for own in priorities if queue in routes else ():
-                routes[priority_queue(QueueName(queue), own)] = replace(
-                    routes[QueueName(queue)], rank=rank_of(own)
+            if queue not in routes:
+                continue
+            for priority in priorities:
+                routes[priority_queue(QueueName(queue), priority)] = replace(
+                    routes[QueueName(queue)], rank=rank_of(priority)
                 )
         self.routes = routes
 
@@ -118,7 +124,7 @@ class Triage:
         """Return the subscription of the `Consumer` for each queue."""
         now = self._clock.monotonic()
         lanes = {}
-        for queue, route in sorted(self.routes.items(), key=lambda item: item[1].rank):
+        for queue, route in sorted(self.routes.items(), key=lambda entry: entry[1].rank):
             lane = lane_of(route)
             socket = route.socket.name
             if socket in self.blocked and lane != socket and self._has_several_sockets:
@@ -147,37 +153,39 @@ class Triage:
         flight: Mapping[Key, ActiveCall],
         delivered: float = 0.0,
     ) -> TriagedBatch:
-        """Sort a batch by what happens to each delivery; `delivered` is the monotonic time of arrival."""
-        found = TriagedBatch()
-        placed = found.calls
+        """Sort a batch by what happens to each delivery; it arrived at monotonic `delivered`."""
+        triaged = TriagedBatch()
+        placed = triaged.calls
         received_at = self._clock.now()
         for delivery in batch:
             route = self.routes.get(delivery.queue)
             if isinstance(delivery, Broken):
-                self._place_broken(delivery, route, found)
+                self._place_broken(delivery, route, triaged)
                 continue
             # Without accounts, every sender may call this socket anyway.
             if is_reply(delivery.message) and self._has_accounts():
                 log.warning("dropped a reply that was sent to queue %s", delivery.queue)
-                found.duplicates.append(delivery.tag)
+                triaged.duplicates.append(delivery.tag)
                 continue
             key = key_of(delivery.message)
             if (held := flight.get(key) or placed.get(key)) is not None:
-                found.add_repeat(held, delivery)
+                triaged.add_repeat(held, delivery)
             elif route is None:
-                found.unbound.append(delivery.tag)
+                triaged.unbound.append(delivery.tag)
             else:
                 if route.inbound is None and is_gathered_value(delivery.message):
                     route = self._gather_route(route, delivery.message)
-                placed[key] = item = active_call_of(delivery, route, received_at)
-                item.delivered = delivered
-                received_at += (
-                    _MICROSECOND  # listings keep their order; to read the clock takes longer
-                )
-        return found
+                placed[key] = call = active_call_of(delivery, route, received_at)
+                call.delivered = delivered
+                # Listings keep their order; to read the clock takes longer.
+                received_at += _MICROSECOND
+        return triaged
 
     def _gather_route(self, direct: CallRoute, value: Message) -> CallRoute:
-        """Return the route for a value of a gather that was moved to the queue of a socket; `direct` if none gathers it."""
+        """Return the route for a value of a gather that was moved to the queue of a socket.
+
+        It is `direct` if no plug gathers the value.
+        """
         for route in self.routes.values():
             plug = route.inbound
             is_gather = plug and plug.spec.gather and route.socket.name == direct.socket.name
@@ -186,7 +194,7 @@ class Triage:
         return direct
 
     def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:
-        """Return the call for a step that was not published; None unless it is new, due and for this worker."""
+        """Return the call for an unpublished step; None unless it is new, due and served here."""
         route = self.routes.get(step.queue)
         if route is None or step.delay or route.socket.spec.rate or key_of(step.message) in flight:
             return None
@@ -199,16 +207,17 @@ class Triage:
         call.outbox_entry = step
         return call
 
-    def _place_broken(self, broken: Broken, route: CallRoute | None, found: TriagedBatch) -> None:
+    def _place_broken(self, broken: Broken, route: CallRoute | None, triaged: TriagedBatch) -> None:
         if route is None:
-            found.unbound.append(broken.tag)
+            triaged.unbound.append(broken.tag)
             return
-        # The same bytes from the same queue get the same id, so that a redelivery is not a second call.
+        # The same bytes from the same queue get the same id, so that a redelivery is not a second
+        # call.
         call_id = CallId(derived_id("broken", broken.queue, broken.body.hex()))
         message = Message.first(call_id, Value(broken.body))
         call = ActiveCall([broken.tag], message, route, self._clock.now())
         call.move(CallState.ENDED)
-        found.unreadable.append((call, Failure(type="malformed", message=broken.reason)))
+        triaged.unreadable.append((call, Failure(type="malformed", message=broken.reason)))
 
     def _route(
         self, assignment: Assignment, socket: Socket, queue: QueueName, inbound: Plug | None
@@ -248,9 +257,9 @@ def lane_of(route: CallRoute) -> str:
 def _sockets_with_lanes(assignment: Assignment) -> frozenset[str]:
     """Return the names of the sockets that have a separate lane."""
     sockets = assignment.sockets
-    names: set[str] = {own.name for own in sockets if own.spec.rate or own.spec.batch}
+    names: set[str] = {socket.name for socket in sockets if socket.spec.rate or socket.spec.batch}
     if len(sockets) > 1:
-        names |= {own.name for own in sockets if own.spec.queue.max_length}
+        names |= {socket.name for socket in sockets if socket.spec.queue.max_length}
         names |= {plug.spec.target for plug in assignment.inbound if plug.spec.queue.max_length}
     return frozenset(names)
 
