@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple, NoReturn
 
 _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
-"""The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
+"""The folder that contains `portable`; containers have it and `runtime` in /run/flowctl."""
 _REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.django", "flowctl.errors")
 _COMPOSITIONS = "flowctl.portable.tasks.compositions"
 _PORTABLE = {
@@ -44,11 +44,14 @@ class Route(NamedTuple):
 
 
 class _OwnPortable:
-    """Finds `flowctl.portable` beside this folder, and completes an installed flowctl that is older."""
+    """Finds `flowctl.portable` beside this folder, and completes an older installed flowctl."""
 
     @staticmethod
     def find_spec(name: str, *_: Any) -> Any:
-        """Return a spec for `flowctl.portable` and `flowctl.django` only; Python uses this finder first."""
+        """Return a spec for `flowctl.portable` and `flowctl.django` only.
+
+        Python uses this finder first.
+        """
         if name == "flowctl.django":
             return Unmarked.find_spec(name)
         if name != "flowctl.portable":
@@ -84,7 +87,7 @@ class _Client:
 
 
 def _compose(name: str, /, *parts: Any, **options: Any) -> Any:
-    """Replace `parallel` and `pipeline`, which work with tasks but not with the sockets of a `Flow`."""
+    """Replace `parallel` and `pipeline`, which work with tasks but not with a `Flow`'s sockets."""
     compositions = importlib.import_module(_COMPOSITIONS)
     parts = compositions.with_lists(parts)
     if compositions.are_of_tasks(parts) or (

@@ -1,7 +1,7 @@
 """Functions of sockets with `batch`: each parameter gets a list, with one item for each call.
 
-The CALL frame of a batch has the heads of its calls, and their inputs one after the other. The body of its DONE
-frame consists of the frames that these calls would have sent alone.
+The CALL frame of a batch has the heads of its calls, and their inputs one after the other. The body
+of its DONE frame consists of the frames that these calls would have sent alone.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ class _Member(Wire):
         self.args: list[Any] = []
         self.kwargs: dict[str, Any] = {}
         self.offered: dict[str, Any] = {}
-        head["wire"], head["values"] = self, batch["values"]
+        head["wire"] = self
+        head["values"] = batch["values"]
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Keep a frame; events and numbers of sends are sent at once."""
@@ -45,8 +46,8 @@ class _Member(Wire):
             named = dict(parse(head), id=self._batch["id"], member=self._index)
             self._batch["wire"].send(kind, encode(named), body)
         else:
-            about = head.encode("utf-8", "replace")
-            self.frames += FRAME.pack(kind, len(about), len(body)) + about + body
+            encoded_head = head.encode("utf-8", "replace")
+            self.frames += FRAME.pack(kind, len(encoded_head), len(body)) + encoded_head + body
 
     def request(self, call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
         """Send a request as the batch, which is the call that runs."""

@@ -27,7 +27,10 @@ class Threads:
         self.are_greenlets = bool(greenlets.library())
 
     def run(self, job: Callable[[], None]) -> None:
-        """Run a job in the thread that was idle last, or in a new one; only one thread may call this."""
+        """Run a job in the thread that was idle last, or in a new one.
+
+        Only one thread may call this.
+        """
         if self.are_greenlets:  # they are cheap, and a wait for the next job would block all
             threading.Thread(target=job, daemon=True).start()
             return
@@ -81,7 +84,10 @@ def frame_of(thread: int) -> FrameType | None:
 
 
 def raise_in(thread: int, error: type[BaseException]) -> None:
-    """Raise an exception in a thread when it next runs Python code; a system call is not interrupted."""
+    """Raise an exception in a thread when it next runs Python code.
+
+    A system call is not interrupted.
+    """
     if (greenlet := greenlets.find(thread)) is not None:
         greenlets.throw(greenlet, error)
         return

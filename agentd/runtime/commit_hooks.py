@@ -1,6 +1,7 @@
 """Recognises the code that Django's `transaction.on_commit` runs.
 
-The data of such a callback is committed whatever becomes of the attempt, so its sends must not wait for that.
+The data of such a callback is committed whatever becomes of the attempt, so its sends must not wait
+for that.
 """
 
 from __future__ import annotations

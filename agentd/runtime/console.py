@@ -20,9 +20,13 @@ LINE = 8192
 
 
 class _Logged(threading.local):
-    """The record of `logging` that this thread handles; what it prints meanwhile has its level as the stream."""
+    """The record of `logging` that this thread handles.
 
-    level, is_printed = "", False
+    What it prints meanwhile has its level as the stream.
+    """
+
+    level = ""
+    is_printed = False
 
 
 logged = _Logged()
@@ -118,12 +122,15 @@ class _CaptureOfCaller:
 class Stream(io.TextIOBase):
     """Replaces sys.stdout or sys.stderr."""
 
-    encoding, errors, mode = "utf-8", "backslashreplace", "w"
+    encoding = "utf-8"
+    errors = "backslashreplace"
+    mode = "w"
 
     def __init__(self, console: Console, name: str) -> None:
         self._console = console
         self._stream = name
-        self.name, self.buffer = f"<{name}>", Raw(self)
+        self.name = f"<{name}>"
+        self.buffer = Raw(self)
 
     def write(self, text: str) -> int:
         """Add text to the output of the running call."""
@@ -192,7 +199,8 @@ class Console:
         """Output while no call runs has no end, so it has no limit; logs are truncated."""
         self._unused: Capture | None = None
         """The capture of a call that printed nothing, for the next one."""
-        self._stdout, self._stderr = Stream(self, "stdout"), Stream(self, "stderr")
+        self._stdout = Stream(self, "stdout")
+        self._stderr = Stream(self, "stderr")
 
     def install(self) -> None:
         """Replace sys.stdout and sys.stderr."""

@@ -1,9 +1,10 @@
 """The first process of a container: `python container.py SOCKET`.
 
-It connects to the worker, receives the files and the command of the executor, and starts it. It ends when
-the executor ends or the worker closes the connection, and the kernel then kills everything in the
-container. User code cannot delay that, since it runs in other processes. A byte from the worker is the
-number of a signal for the executor. Each new executor waits for this program, so it imports little.
+It connects to the worker, receives the files and the command of the executor, and starts it. It
+ends when the executor ends or the worker closes the connection, and the kernel then kills
+everything in the container. User code cannot delay that, since it runs in other processes. A byte
+from the worker is the number of a signal for the executor. Each new executor waits for this
+program, so it imports little.
 """
 
 import array
@@ -19,7 +20,7 @@ _MOST_FILES = 8
 
 
 def receive(connection: socket.socket) -> "tuple[dict, list[int]]":  # type: ignore[type-arg]
-    """Return the order of the worker and the files that came with it; exits when the worker is gone."""
+    """Return the worker's order and the files that came with it; exit if the worker is gone."""
     files = array.array("i")
     data, ancillary, _flags, _address = connection.recvmsg(
         4, socket.CMSG_SPACE(_MOST_FILES * files.itemsize)
@@ -58,7 +59,7 @@ def execute(order: "dict", files: "list[int]") -> None:  # type: ignore[type-arg
 
 
 def status_of(executor: int) -> "int | None":
-    """Reap all processes that have ended; return the status of the executor if it is one of them."""
+    """Reap all processes that have ended; return the executor's status if it is one of them."""
     while True:
         try:
             pid, status = os.waitpid(-1, os.WNOHANG)

@@ -1,7 +1,8 @@
 """The event loop of async functions; it also runs between calls, for connections and their tasks.
 
-When a call fails, the tasks that it started are cancelled: else they would continue in the next call.
-Background tasks stay. They are recognised by what asyncio requires of them: the code keeps a reference.
+When a call fails, the tasks that it started are cancelled: else they would continue in the next
+call. Background tasks stay. They are recognised by what asyncio requires of them: the code keeps a
+reference.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ class EventLoop:
             self._run_until_stopped()
 
     def _catch_up(self) -> None:
-        """Handle what happened while the loop did not run; else a call would take a closed connection."""
+        """Handle events from while the loop was stopped, or a call may get a closed connection."""
         if abs(self.loop.time() - self._ran_at) >= _LONG_PAUSE and self._can_run():
             for _ in range(_CATCH_UP_TURNS):
                 self.loop.stop()  # before a run, it means one turn
@@ -121,7 +122,11 @@ class EventLoop:
         self._ran_at = self.loop.time()
 
     def _can_run(self) -> bool:
-        """Return False if the code has closed the loop, runs it in a thread, or runs another one in this thread."""
+        """Return whether the loop can run here.
+
+        It cannot if the code has closed it, runs it in a thread, or runs another one in this
+        thread.
+        """
         has_other = asyncio._get_running_loop() is not None  # noqa: SLF001
         return not (has_other or self.is_closed or self.loop.is_running())
 
@@ -146,7 +151,8 @@ class EventLoop:
         try:
             return not has_failed or self.is_closed or self._end(self._leftovers)
         finally:
-            self._main, self._earlier = None, set()
+            self._main = None
+            self._earlier = set()
             self._parents.clear()
 
     def cancel_leftovers(self, failed: Any) -> None:
@@ -174,7 +180,10 @@ class EventLoop:
         return task
 
     def stop(self) -> None:
-        """Cancel all tasks, as `asyncio.run` does; an executor's loop stays open for `atexit` handlers."""
+        """Cancel all tasks, as `asyncio.run` does.
+
+        An executor's loop stays open for `atexit` handlers.
+        """
         if not self.is_closed:
             self._end(lambda: asyncio.all_tasks(self.loop))
 
@@ -189,7 +198,7 @@ class EventLoop:
         return asyncio.all_tasks(self.loop) - self._earlier
 
     def _leftovers(self) -> set[Any]:
-        """Return the unfinished tasks of the call, without background tasks and what these started."""
+        """Return the call's unfinished tasks, without background tasks and their descendants."""
         tasks = {task for task in self._new_tasks() if not self._descends(task, self._earlier)}
         if tasks <= {self._main}:
             return tasks
@@ -218,7 +227,7 @@ class EventLoop:
 
 
 def _report_if_unread(task: Any) -> None:
-    """Log the exception of an ended task soon, unless code reads it; its call has time until it ends.
+    """Log the exception of an ended task soon, unless code reads it before its call ends.
 
     asyncio does that only when it deletes a task, which never happens while the code refers to it.
     """
@@ -249,14 +258,14 @@ def background_tasks(roots: list[Any], hidden: Iterable[Any] = ()) -> set[Any]:
     Libraries also refer to tasks that use a connection or hold a lock. So those of a `gather` count
     only if the `gather` itself is kept.
     """
-    found = set()
+    tasks = set()
     for future in _futures(roots, hidden):
         callbacks = getattr(future, "_callbacks", None) or ()
         if not any("gather." in _name(callback) for callback, _ in callbacks):
-            found.add(future)
+            tasks.add(future)
         if not future.done():
-            found.update(getattr(future, "_children", ()))
-    return found
+            tasks.update(getattr(future, "_children", ()))
+    return tasks
 
 
 def _name(callback: Any) -> str:
@@ -265,19 +274,19 @@ def _name(callback: Any) -> str:
 
 def _futures(roots: list[Any], hidden: Iterable[Any]) -> Iterator[Any]:
     """Yield the futures that can be reached from these objects, but not through another future."""
-    seen = set(map(id, hidden))
+    visited = set(map(id, hidden))
     opaque = (EventLoop, *_TEMPORARY)
     level = roots
     while level:
         following = []
-        for item in filter(gc.is_tracked, level):
-            if id(item) not in seen:
-                seen.add(id(item))
-                kind = type(item)  # `isinstance` would run the code of proxies
+        for referent in filter(gc.is_tracked, level):
+            if id(referent) not in visited:
+                visited.add(id(referent))
+                kind = type(referent)  # `isinstance` would run the code of proxies
                 if issubclass(kind, asyncio.Future):
-                    yield item
+                    yield referent
                 elif not issubclass(kind, opaque):
-                    following.append(item)
+                    following.append(referent)
         level = gc.get_referents(*following)
 
 
@@ -288,7 +297,8 @@ def suspended_frames(task: Any) -> Iterable[types.FrameType]:
         kind = next((kind for kind in ("cr", "ag", "gi") if hasattr(step, f"{kind}_frame")), "")
         if not kind:  # the step of an async generator has no attribute for its generator
             step = next(
-                (item for item in gc.get_referents(step) if hasattr(item, "ag_frame")), None
+                (referent for referent in gc.get_referents(step) if hasattr(referent, "ag_frame")),
+                None,
             )
             continue
         if frame := getattr(step, f"{kind}_frame"):

@@ -84,10 +84,13 @@ def is_ours(path: str) -> bool:
 
 
 def line_of_call(stack: Sequence[FrameType]) -> str:
-    """Describe the first line of the user's code in a stack, or else of an installed package; empty if there is none."""
+    """Describe the first line of the user's code in a stack, or else of an installed package.
+
+    The text is empty if there is none.
+    """
     frames = foreign_frames(stack)
-    own = [frame for frame in frames if not is_installed(frame)]
-    return describe_line((own or frames)[0]) if frames else ""
+    user_frames = [frame for frame in frames if not is_installed(frame)]
+    return describe_line((user_frames or frames)[0]) if frames else ""
 
 
 def describe_line(frame: FrameType) -> str:
@@ -101,14 +104,14 @@ def describe_line(frame: FrameType) -> str:
 
 def foreign_frames(frames: Iterable[FrameType]) -> list[FrameType]:
     """Return the frames that belong neither to flowctl nor to the standard library."""
-    found = []
+    foreign = []
     for frame in frames:
         path = frame.f_code.co_filename
         is_standard = path.startswith(_STANDARD) and not is_installed(frame)
         is_generated = path.startswith(("<frozen", "<string>"))
         if not (is_ours(path) or "flowctl/portable/" in path or is_standard or is_generated):
-            found.append(frame)
-    return found
+            foreign.append(frame)
+    return foreign
 
 
 def is_installed(frame: FrameType) -> bool:

@@ -37,7 +37,7 @@ class Python:
     """The loaded module of a processor."""
 
     is_spent = False
-    """Whether coroutines of a failed call did not end, so that the process must run no other call."""
+    """Whether coroutines of a failed call did not end, so the process must run no other call."""
     is_shared = False
     """Whether the process is that of a test, whose state and event loop must be left alone."""
 
@@ -109,7 +109,8 @@ class Python:
                     outcome = self._complete(self.start(wire, call, body))
             else:
                 outcome = self._complete(self.start(wire, call, body))
-            has_failed, outcome.sends = False, call.get("sends")
+            has_failed = False
+            outcome.sends = call.get("sends")
             return outcome
         finally:
             with self.sends.requesting:
@@ -123,7 +124,7 @@ class Python:
                 self._state.restore()
 
     def run_until_frame(self, wire: Wire) -> None:
-        """Between calls: run the event loop of async functions, if there is one, until a frame arrives."""
+        """Between calls: run the event loop of async functions, if any, until a frame arrives."""
         if self._loop is not None:
             self.sends.idle_wire = wire
             try:
@@ -138,11 +139,15 @@ class Python:
             self._state.restore()
 
     def start(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome | Awaitable[Outcome]:
-        """Run a call as far as that needs no event loop; return its outcome, or a coroutine for the rest.
+        """Run a call as far as that needs no event loop.
 
-        Every kind of executor runs its calls by this method, also several at once: it keeps no state of a call.
+        Return its outcome, or a coroutine for the rest.
+
+        Every kind of executor runs its calls by this method, also several at once: it keeps no
+        state of a call.
         """
-        call["wire"], call["values"] = wire, self._values
+        call["wire"] = wire
+        call["values"] = self._values
         if "tests" in call:
             return self._test(call, body)
         if "batch" in call or self._application:
@@ -202,10 +207,8 @@ class Python:
         if setup.get("celery"):
             from .celery_tasks.application import Application
 
-            self._application, self._name = (
-                Application(setup, is_shared=self.is_shared),
-                setup["celery"],
-            )
+            self._application = Application(setup, is_shared=self.is_shared)
+            self._name = setup["celery"]
             return types.ModuleType(self._name)
         if setup.get("django"):
             from flowctl.portable.django.loading import load
@@ -213,14 +216,16 @@ class Python:
             load(setup["django"])
             from .django_tasks.project import Project
 
-            self._application, self._name = Project(setup), setup["django"]
+            self._application = Project(setup)
+            self._name = setup["django"]
             if not self.is_shared:  # the applications of a test are left alone
                 self._application.connect_celery(self.sends.django)
             return types.ModuleType(self._name)
         if setup["kind"] != "code":
             return importlib.import_module(self._name)
         name = self._name or "processor_code"  # the code of a processor `email` may import email
-        self._name = name + "_code" * any(finder.find_spec(name, None) for finder in sys.meta_path)
+        is_taken = any(finder.find_spec(name, None) for finder in sys.meta_path)
+        self._name = f"{name}_code" if is_taken else name
         module = sys.modules[self._name] = types.ModuleType(self._name)
         if setup.get("scratch"):
             folder, module.__file__ = _save(setup["code"], self._name, setup["scratch"])
@@ -250,11 +255,13 @@ class Python:
                     f'"{name}" is a task of Celery or Django, so it cannot be overridden',
                 )
             return self._tasks.setdefault(name, self._application.task(name))
-        module, owner, word = self._place(name)
-        function = self._override(name) if name in self._overrides else getattr(owner, word, None)
+        module, owner, function_name = self._place(name)
+        function = (
+            self._override(name) if name in self._overrides else getattr(owner, function_name, None)
+        )
         if not callable(function):
             where = f"module {module.__name__}" if owner is module else f"class {self._class}"
-            raise Fault("task", _describe_missing(word, owner, where))
+            raise Fault("task", _describe_missing(function_name, owner, where))
         is_typed = self._is_typed or type(function).__module__ == _APPS
         is_webhook = name in self._webhooks
         if name in self._batches:
@@ -270,26 +277,28 @@ class Python:
         return self._tasks.setdefault(name, Task(function))
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
-        """Return the module of `function` or `module:function`, the object that has it, and its name."""
-        other, _, word = ("", "", name) if self._application else name.rpartition(":")
-        module = importlib.import_module(other) if other else self._module
-        return module, module if other else self._owner, word
+        """Return the module of `function` or `module:function`, its owner object, and its name."""
+        module_name, _, function_name = (
+            ("", "", name) if self._application else name.rpartition(":")
+        )
+        module = importlib.import_module(module_name) if module_name else self._module
+        return module, module if module_name else self._owner, function_name
 
     def _override(self, name: str) -> Any:
-        module, owner, word = self._place(name)
-        before = vars(module).get(word)
+        module, owner, function_name = self._place(name)
+        before = vars(module).get(function_name)
         try:
             self._execute(self._overrides[name], f"<override of {name}>", module)
         except Exception as error:
             message = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
             raise Fault("override", message) from error
-        function = vars(module).get(word)
+        function = vars(module).get(function_name)
         if function is before or not callable(function):
             raise Fault("override", f'the override of "{name}" does not define it')
         return function if owner is module else types.MethodType(function, owner)
 
     def _show(self, name: str) -> dict[str, Any]:
-        module, owner, word = self._place(name)
+        module, owner, function_name = self._place(name)
         try:
             task = self._find(name)
         except Fault as fault:
@@ -298,7 +307,7 @@ class Python:
             if fault.kind == "annotation":
                 sys.stderr.write(f"warning: all calls of this task will fail: {fault}\n")
             # Only the calls of this task fail, each with this reason.
-            task = Task(getattr(owner, word, None) or (lambda: None))
+            task = Task(getattr(owner, function_name, None) or (lambda: None))
         return {
             "name": name,
             "module": task.module or (module.__name__ if ":" in name else self._name),
@@ -309,7 +318,7 @@ class Python:
         }
 
     def is_async(self, call: dict[str, Any]) -> bool:
-        """Return whether `start` runs no code of the user for a call, and so cannot block the event loop."""
+        """Return whether `start` runs no user code for a call, so cannot block the event loop."""
         task = self._tasks.get(call["task"])
         return task is not None and "tests" not in call and task.is_async
 
@@ -339,7 +348,9 @@ async def _await(awaitable: Any) -> Any:
 def _describe_missing(name: str, owner: Any, where: str) -> str:
     import difflib
 
-    near = difflib.get_close_matches(name, [word for word in dir(owner) if word[0] != "_"], 1)
+    near = difflib.get_close_matches(
+        name, [attribute for attribute in dir(owner) if attribute[0] != "_"], 1
+    )
     hint = f' (did you mean "{near[0]}"?)' if near else ""
     what = "is not a function of" if hasattr(owner, name) else "is not in"
     place = getattr(owner, "__file__", None)

@@ -1,6 +1,9 @@
-"""Code that uses gevent or eventlet. After their patch, each "thread" is a greenlet of the main thread.
+"""Code that uses gevent or eventlet.
 
-A greenlet runs until it waits by a patched function, so the executor must not wait in any other way.
+After their patch, each "thread" is a greenlet of the main thread.
+
+A greenlet runs until it waits by a patched function, so the executor must not wait in any other
+way.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ _of_calls: weakref.WeakValueDictionary[int, Any] = weakref.WeakValueDictionary()
 
 
 def library() -> str:
-    """Return the package that has replaced threads with greenlets; an empty text if they are real."""
+    """Return the package that has replaced threads with greenlets; empty if they are real."""
     gevent: Any = sys.modules.get("gevent.monkey")
     if gevent and gevent.is_module_patched("threading"):
         return "gevent"
@@ -27,7 +30,10 @@ def library() -> str:
 
 
 def prepare_many_calls() -> None:
-    """Patch threads if only sockets are, as Celery's pool does: gevent's sockets cannot change their thread."""
+    """Patch threads if only sockets are, as Celery's pool does.
+
+    The sockets of gevent cannot change their thread.
+    """
     with suppress(ImportError):
         import_module("gevent")  # `pass_on` would miss the import by a task
     gevent: Any = sys.modules.get("gevent.monkey")
@@ -54,7 +60,7 @@ def find(thread: int) -> Any:
 
 
 def raise_in_task(error: BaseException) -> None:
-    """In a signal handler: raise an exception in the main greenlet, although another one may be running."""
+    """In a signal handler: raise an exception in the main greenlet, even if another one runs."""
     present = import_module("greenlet").getcurrent() if library() else None
     if present is None or present.parent is None:
         raise error
@@ -77,7 +83,10 @@ def throw(greenlet: Any, error: BaseException | type[BaseException]) -> None:
 
 
 def pass_on(*variables: ContextVar[Any]) -> None:
-    """Let new greenlets inherit these variables, which name their call; they start with an empty context."""
+    """Let new greenlets inherit these variables, which name their call.
+
+    They start with an empty context.
+    """
     for package in ("gevent", "eventlet"):
         if package in sys.modules:
             _follow_spawns(package, variables)

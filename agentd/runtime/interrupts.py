@@ -20,7 +20,9 @@ from .values import encode
 from .wire import BLOCKED, INTERRUPTED, Wire
 
 # Real-time signals by number: their names differ between C libraries, and programs rarely use them.
-TIMEOUT, CANCEL, DUMP_STACK = 40, 41, 42
+TIMEOUT = 40
+CANCEL = 41
+DUMP_STACK = 42
 GRACE = 5.0
 """Seconds that an interrupted call has to end."""
 LINE_INTERVAL = 4.0

@@ -1,6 +1,7 @@
 """Shows each record of `logging` once in the output, with its level.
 
-No handler is added: `basicConfig` would then do nothing, and the handlers of the code would double the lines.
+No handler is added: `basicConfig` would then do nothing, and the handlers of the code would double
+the lines.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ _FORMATTER = logging.Formatter("%(levelname)s %(name)s: %(message)s")
 
 
 def show_log_records() -> None:
-    """Write records from INFO on to stderr, unless a handler prints them; call it before the code is loaded."""
+    """Write records from INFO on to stderr, unless a handler prints them.
+
+    Call this before the code is loaded.
+    """
     call_handlers = logging.Logger.callHandlers
     default = _Default()
 
@@ -59,7 +63,10 @@ def _handlers(logger: Any) -> Iterator[logging.Handler]:
 
 
 def _prints(handler: Any) -> bool:
-    """Return whether a handler decides what is printed: it has the console, or a queue that may lead there."""
+    """Return whether a handler decides what is printed.
+
+    It does if it has the console, or a queue that may lead there.
+    """
     with suppress(AttributeError, OSError, ValueError):
         return hasattr(handler, "queue") or handler.stream.fileno() in (1, 2)
     return False

@@ -1,4 +1,4 @@
-"""Reports to the worker the line that blocks the event loop of many calls, and the lines of long calls."""
+"""Reports the line that blocks the event loop of many calls, and the lines of long calls."""
 
 from __future__ import annotations
 
@@ -21,13 +21,17 @@ from .wire import BLOCKED, Wire
 
 INTERVAL = 0.1
 """Seconds that the loop has to answer."""
-TOLERATED, PERIOD = 0.5, 3.0
-"""The loop is reported when it was blocked for the first number of seconds within the second."""
+TOLERATED = 0.5
+PERIOD = 3.0
+"""The loop is reported when it was blocked for `TOLERATED` seconds within so many seconds."""
 _ASYNC = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 class LoopWatch:
-    """Runs in a thread, while there are `calls`; `on_block` gets the seconds for which the loop has not answered."""
+    """Runs in a thread, while there are `calls`.
+
+    `on_block` gets the seconds for which the loop has not answered.
+    """
 
     def __init__(
         self,
@@ -114,8 +118,11 @@ class LoopWatch:
 
 
 def blocking_frame(innermost: FrameType | None) -> FrameType | None:
-    """Return the innermost frame of the user's code in a stack; of an installed package, its innermost coroutine."""
+    """Return the innermost frame of the user's code in a stack.
+
+    Of an installed package, return its innermost coroutine.
+    """
     frames = foreign_frames(frames_of_call(innermost))
-    own = [frame for frame in frames if not is_installed(frame)]
+    user_frames = [frame for frame in frames if not is_installed(frame)]
     coroutines = [frame for frame in frames if frame.f_code.co_flags & _ASYNC]
-    return next(iter(own or coroutines), None)
+    return next(iter(user_frames or coroutines), None)

@@ -62,7 +62,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
 
 
 def _set_variables(setup: dict[str, Any]) -> None:
-    """Set the variables by which tasks and their programs find the code, its packages, their network and its folder."""
+    """Set variables that show tasks and their programs the code, packages, network and folder."""
     if place := setup.get("place"):
         os.environ["FLOWCTL_PARENT_NETWORK"] = place["network"]
     paths = os.pathsep.join(setup.get("paths") or [])
@@ -105,7 +105,7 @@ def answer(
 
 
 def serve(wire: Wire) -> int:
-    """Set up, then run calls until told to stop; return the exit status."""
+    """Set up, then run calls until the worker stops it; return the exit status."""
     frame = wire.receive()
     if frame is None or frame[0] != SETUP:
         return 0

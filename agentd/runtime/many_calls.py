@@ -1,4 +1,4 @@
-"""Runs many calls at once: coroutines in the event loop of the main thread, plain functions in threads.
+"""Runs many calls at once: coroutines in the main thread's event loop, plain functions in threads.
 
 Another thread reads the frames, so a blocked loop delays neither plain functions nor interruptions.
 """
@@ -35,7 +35,10 @@ from .wire import CREDIT, INTERRUPT, INTERRUPTED, STOP, Wire
 
 
 class ManyCalls:
-    """The main loop of an executor with `calls_per_executor`; the worker limits the number of calls."""
+    """The main loop of an executor with `calls_per_executor`.
+
+    The worker limits the number of calls.
+    """
 
     def __init__(self, wire: Wire, console: Console, source: Python, capacity: int) -> None:
         self._wire = wire
@@ -69,9 +72,8 @@ class ManyCalls:
             self._wire.wait_for_data = greenlets.wait_for_data
         for work in (self._read, self._watch.run):
             threading.Thread(target=work, name="flowctl", daemon=True).start()
-        if (
-            self._threads.are_greenlets
-        ):  # all of them would see a running loop, which Django refuses
+        # All greenlets would see a running loop, which Django refuses.
+        if self._threads.are_greenlets:
             self._needs_loop.wait()
         while not self._is_stopped:  # the code may stop the loop, or a task of it may exit
             with suppress(SystemExit, KeyboardInterrupt, CallCancelled):
@@ -190,7 +192,9 @@ class ManyCalls:
             send_outcome(self._wire, call.head, outcome, duration)
         except Exception as error:
             send_outcome(self._wire, call.head, failure_of(error), duration)
-        call.task, call.body = None, b""  # background tasks keep its context
+        # Background tasks keep its context.
+        call.task = None
+        call.body = b""
         call.abandoned = ()
 
     def _interrupt(self, head: dict[str, Any]) -> None:
@@ -218,7 +222,7 @@ class ManyCalls:
             task.cancel()
 
     def _abandon(self, job: Future[Any]) -> None:
-        """Request a new executor if a thread for which nothing waits does not end: it fills the pool."""
+        """Request a new executor if an abandoned thread does not end: it fills the pool."""
         if call := own_call():
             call.abandoned = (*(other for other in call.abandoned if not other.done()), job)
 

@@ -1,4 +1,4 @@
-"""Connects calls with the SDKs of Sentry and OpenTelemetry, if the user's code has imported them."""
+"""Connects calls with the SDKs of Sentry and OpenTelemetry, if the user's code imported them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from .interrupts import interrupts
 from .running_call import own_call
 from .tasks import MAKE
 
-SENTRY, OPENTELEMETRY = "sentry_sdk", "opentelemetry.trace"
+SENTRY = "sentry_sdk"
+OPENTELEMETRY = "opentelemetry.trace"
 _FLUSH_SECONDS = 2.0
 
 
@@ -20,8 +21,9 @@ def monitored(call: dict[str, Any]) -> Iterator[None]:
     """Run a call in a separate scope of Sentry, which gets its exception, and below its span."""
     context = MAKE["context"](call)
     with _span(context, call.get("traceparent", "")), _sentry_scope() as scope:
-        for name in ("network", "socket", "call_id", "run_id", "attempt") if scope else ():
-            scope.set_tag(f"flowctl.{name}", vars(context).get(name))
+        if scope:
+            for name in ("network", "socket", "call_id", "run_id", "attempt"):
+                scope.set_tag(f"flowctl.{name}", vars(context).get(name))
         try:
             yield
         except BaseException as error:

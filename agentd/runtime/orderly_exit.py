@@ -22,17 +22,18 @@ _CHECK_INTERVAL = 0.05
 def flush_files_at_exit() -> None:
     """Flush open files after all `atexit` handlers that are registered later.
 
-    Python loses the buffer of a file in a reference cycle, or one that a remaining thread refers to.
+    Python loses the buffer of a file in a reference cycle, or one that a remaining thread refers
+    to.
     """
     atexit.register(_flush_files)
 
 
 def _flush_files() -> None:
-    flush(*(item for item in gc.get_objects() if type(item) in _BUFFERED), sys.stdout, sys.stderr)
+    flush(*(file for file in gc.get_objects() if type(file) in _BUFFERED), sys.stdout, sys.stderr)
 
 
 def limit_wait_for_threads(seconds: float) -> None:
-    """Continue the exit after these seconds: Python runs `atexit` handlers only after its threads."""
+    """Continue the exit after these seconds: Python runs `atexit` handlers after its threads."""
 
     def end_wait(_number: int, frame: FrameType | None) -> None:
         places = [place for place, _ in traceback.walk_stack(frame)] if frame else []

@@ -1,7 +1,7 @@
-"""The call that started a thread, a job of a pool or an asyncio task, where one call runs at a time.
+"""The call that started a thread, a pool's job or an asyncio task, if one call runs at a time.
 
-Any thread may send for the running call. Without its origin, what an earlier call has left behind would send
-as part of another run, and depend on the success of another call.
+Any thread may send for the running call. Without its origin, what an earlier call has left behind
+would send as part of another run, and depend on the success of another call.
 """
 
 from __future__ import annotations
@@ -86,15 +86,19 @@ def follow_threads() -> None:
 
 
 def may_act_for_running_call() -> bool:
-    """Return False in a thread or job that has outlived its call; warn if the code may serve later calls."""
+    """Return False in a thread or job that has outlived its call.
+
+    Warn if the code may serve later calls.
+    """
     origin, may_serve = _present_work()
     if origin is None or not origin.has_ended:
         return True
     if may_serve and not origin.is_reported:
         origin.is_reported = True
         logging.getLogger("flowctl").warning(
-            "a daemon thread or asyncio task that call %s left behind sends as part of this call, and only "
-            "if this one succeeds; wait for it in its own call, or start it in `on_start` if it serves all calls",
+            "a daemon thread or asyncio task that call %s left behind sends as part of "
+            "this call, and only if this one succeeds; wait for it in its own call, "
+            "or start it in `on_start` if it serves all calls",
             origin.call_id,
         )
     return may_serve

@@ -10,7 +10,10 @@ from .wire import COLLECTED, DONE, FAILED, Wire
 
 
 def report_collected(call: dict[str, Any], *, is_final: bool) -> None:
-    """Report how many sends of a call wait for its outcome; the worker records them if they are dropped."""
+    """Report how many sends of a call wait for its outcome.
+
+    The worker records them if they are dropped.
+    """
     call["is_counted"] = True
     head = {"id": call["id"], "count": len(call["sends"]), "is_final": is_final}
     call["wire"].send(COLLECTED, encode(head))

@@ -21,7 +21,7 @@ _OVERHEAD = 2 << 10
 
 
 class Credits:
-    """Back-pressure of a stream: the worker returns a credit for each portion of values that has left.
+    """Back-pressure of a stream: the worker returns a credit for each portion that has left.
 
     The generator waits in its thread or in its event loop; `grant` may come from any thread.
     """
@@ -174,7 +174,7 @@ class Emitter:
         return [name for name, on in self._offered["routes"].items() if on]
 
     def _keep_routes(self, routes: list[str] | None) -> None:
-        """Refuse other routes than a stream began with: the routes of a generator apply to all its values."""
+        """Refuse other routes than a stream began with: they apply to all values of a generator."""
         chosen = None if routes is None else frozenset(routes)
         if not self._has_routed:
             for name in routes or ():
@@ -228,13 +228,16 @@ class Emitter:
         is_derived = not any("/" in target for target in self._targets)
         if is_derived and any(f"-{name}." in f"{plug}." for plug in self._known):
             return
-        word, names = ("route", self._routes) if self._routes else ("plug", self._known)
+        noun, names = ("route", self._routes) if self._routes else ("plug", self._known)
         known = ", ".join(names) or "none"
-        raise Fault("output", f'there is no {word} "{name}"; the {word}s of this socket: {known}')
+        raise Fault("output", f'there is no {noun} "{name}"; the {noun}s of this socket: {known}')
 
 
 def _plugs_of(route: Any) -> list[str]:
-    """Return the names of the plugs that a `Route` has chosen; a task or approval stands for its socket."""
+    """Return the names of the plugs that a `Route` has chosen.
+
+    A task or approval represents its socket.
+    """
     return [getattr(plug, "socket", plug) for plug in route.plugs]
 
 

@@ -15,7 +15,8 @@ from typing import Any
 _CHUNK = 64 << 10
 _MOST_READ = 16
 """Maximum chunks of stderr that are read at once: a program may write endlessly."""
-_SET_SIZE, _PAGE = 1031, 4096  # F_SETPIPE_SZ, which Python names from 3.10 on
+_SET_SIZE = 1031  # F_SETPIPE_SZ, which Python names from 3.10 on
+_PAGE = 4096
 _READS_INPUT = (["0", "0x0"], ["63", "0x0"])
 """`read(0, ...)` in /proc/PID/syscall, on x86-64 and on arm64."""
 _PAUSE = 0.001
@@ -25,18 +26,18 @@ _LAUNCHER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "executor.p
 class Program:
     """A program in a separate process group, which ends with this process.
 
-    The pipe to its stdin holds one page, so it becomes writable again only when the program has read
-    what was sent. An edge-triggered epoll reports this and the arrival of output in the order in
-    which they happened: that shows which output was written before a line was read.
+    The pipe to its stdin holds one page, so it becomes writable again only when the program has
+    read what was sent. An edge-triggered epoll reports this and the arrival of output in the order
+    in which they happened: that shows which output was written before a line was read.
     """
 
     def __init__(self, command: list[str], limit: int, python: list[str]) -> None:
         # The launcher makes a group, ties it to our life, and becomes the program.
-        words = [*python, "-S", _LAUNCHER, "exec", str(os.getpid()), *command]
+        arguments = [*python, "-S", _LAUNCHER, "exec", str(os.getpid()), *command]
         env = {"PYTHONUNBUFFERED": "1", **os.environ}  # else Python keeps back what it prints
         pipe = subprocess.PIPE
         process: Any = subprocess.Popen(
-            words, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, env=env
+            arguments, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, env=env
         )
         self._process = process
         self._limit = limit or sys.maxsize
@@ -54,7 +55,7 @@ class Program:
         """The part of the last line that it has not taken yet."""
         self._has_sent = False
         self.text = bytearray()
-        """What it wrote to stdout, up to a little more than the limit; whoever uses it removes it."""
+        """What it wrote to stdout, up to just over the limit; readers remove what they use."""
         self.has_read = self.is_early = self.is_unclear = self.has_ended = False
 
     def read_output(self) -> None:
@@ -98,7 +99,7 @@ class Program:
 
         Only a program that reads its input by itself can be recognised; others return False.
         """
-        seen = len(self.text)
+        size_before = len(self.text)
         deadline = time.monotonic() + 1
         while not self.has_ended and time.monotonic() < deadline:
             try:
@@ -107,7 +108,7 @@ class Program:
             except OSError:  # another kernel, or no permission
                 return False
             self._receive()  # after the look: then nothing it wrote before that is missed
-            if len(self.text) > seen:
+            if len(self.text) > size_before:
                 return False
             if call[:2] in _READS_INPUT:
                 return True

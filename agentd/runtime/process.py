@@ -50,7 +50,10 @@ def allow_open_files() -> None:
 
 
 def peak_memory() -> int:
-    """Return the most KiB that this process has had in use; `getrusage` would include the peak of its parent."""
+    """Return the most KiB that this process has had in use.
+
+    `getrusage` would include the peak of its parent.
+    """
     with open("/proc/self/status", "rb") as status:
         return next((int(line.split()[1]) for line in status if line.startswith(b"VmHWM:")), 0)
 

@@ -42,7 +42,7 @@ class Command:
     is_spent = False
 
     def __init__(self, setup: dict[str, Any]) -> None:
-        self._command = [str(word) for word in setup.get("command") or ()]
+        self._command = [str(argument) for argument in setup.get("command") or ()]
         if not self._command:
             raise Fault("command", "the command is empty")
         if shutil.which(self._command[0]) is None:
@@ -206,7 +206,7 @@ def _is_answer(line: Any, name: str) -> bool:
 
 
 def _is_unclear_answer(program: Program) -> bool:
-    """Return whether a line whose event came late is the answer: the program wants the next call."""
+    """Return whether a line whose event came late is the answer: the program waits for input."""
     return program.is_unclear and not program.text and program.waits_for_input()
 
 

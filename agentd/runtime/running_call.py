@@ -1,4 +1,7 @@
-"""The state of one of several calls in an executor; code finds that of its own call by a context variable."""
+"""The state of one of several calls in an executor.
+
+Code finds that of its own call by a context variable.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +40,6 @@ current: ContextVar[RunningCall | None] = ContextVar("flowctl_call", default=Non
 
 
 def own_call() -> RunningCall | None:
-    """Return the call in whose context this code runs; None after its end, and in a serial executor."""
+    """Return the call whose context this code has; None after its end or in a serial executor."""
     call = current.get()
     return None if call is None or call.has_ended else call

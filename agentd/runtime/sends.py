@@ -1,7 +1,7 @@
 """The calls that a function sends: they are collected, and reach the worker with its result.
 
-Two kinds leave at once, because no outcome decides on them: those of Django's `on_commit`, and those of
-background tasks between calls.
+Two kinds leave at once, because no outcome decides on them: those of Django's `on_commit`, and
+those of background tasks between calls.
 """
 
 from __future__ import annotations
@@ -24,8 +24,12 @@ from .wire import AT_ONCE, Wire
 
 log = logging.getLogger("flowctl")
 
-MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
-"""Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
+MOST_SENDS = 10_000
+"""Maximum number of the messages of one call."""
+MOST_BYTES = 64 << 20
+"""Maximum bytes of the messages of one call."""
+LARGEST = 16 << 20
+"""Maximum bytes of one message."""
 _SENDS_PER_COMMIT = 1000
 _ARGUMENTS = 3
 """Their place among the fields of a send."""
@@ -101,7 +105,7 @@ def _refuse_outside_call(request: sending.Request) -> NoReturn:
 
 
 def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: bytes) -> None:
-    """Warn if this attempt has used a key before, with other arguments; the worker merges such sends."""
+    """Warn if this attempt used a key before with other arguments; the worker merges such sends."""
     first = call.setdefault("keyed_bodies", {}).setdefault((socket, key), body)
     if first != body:
         from flowctl.portable.formats.fingerprints import fingerprint  # its imports take time
@@ -115,7 +119,7 @@ def _is_power_of_two(number: int) -> bool:
 
 
 def _parent_in(batch: dict[str, Any], request: sending.Request) -> dict[str, Any]:
-    """Return the head of the call that sends: the message belongs to its run, and needs its success."""
+    """Return the head of the sending call: the message belongs to its run and needs its success."""
     call_id = getattr(request.parent, "call_id", None)
     for head, _size in batch["batch"]:
         if head["id"] == call_id:
@@ -131,9 +135,9 @@ class Sends(sending.Dispatcher):
 
     def __init__(self, setup: dict[str, Any]) -> None:
         self.running: dict[str, Any] | None = None
-        """The head of the running call; its entry `sends` gets the fields of the worker's `Send`."""
+        """The running call's head; its entry `sends` gets the fields of the worker's `Send`."""
         self.tasks: list[Any] = []
-        """The `Task` objects of this processor; their apps are this network, whatever its present name."""
+        """This processor's `Task` objects; their apps are this network, whatever its name now."""
         self.django: Any = None
         """What the backend for `django.tasks` uses, if the tasks are those of Django or Celery."""
         self.idle_wire: Wire | None = None
@@ -149,11 +153,14 @@ class Sends(sending.Dispatcher):
         self._lock = threading.Lock()
 
     def own_call(self) -> dict[str, Any] | None:
-        """Return the head of the call that this code belongs to; None in a child process, or after its end."""
+        """Return the head of the call that this code belongs to.
+
+        It is None in a child process, or after its end.
+        """
         if os.getpid() != self._pid:
             return None
-        if own := own_call():
-            return own.head
+        if running := own_call():
+            return running.head
         call = self.running  # first: the next call may begin at any moment
         return call if call is not None and may_act_for_running_call() else None
 
@@ -179,7 +186,8 @@ class Sends(sending.Dispatcher):
             total = call.get("sent_bytes", 0) + size + len(request.key.encode())
             if index >= MOST_SENDS or total > MOST_BYTES:
                 raise ValueError(
-                    f"one call can send {MOST_SENDS:,} messages with {MOST_BYTES >> 20} MiB in total; "
+                    f"one call can send {MOST_SENDS:,} messages with "
+                    f"{MOST_BYTES >> 20} MiB in total; "
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
@@ -193,7 +201,7 @@ class Sends(sending.Dispatcher):
     def _send_committed(
         self, call: dict[str, Any], requests: Sequence[sending.Request]
     ) -> list[SentCall]:
-        """Send for a callback of `on_commit`; in a batch, a send that names no parent starts a run."""
+        """Send for a callback of `on_commit`; in a batch, a send without a parent starts a run."""
         first = requests[0]
         parent_id = call["id"]
         if "batch" in call:
@@ -250,7 +258,8 @@ class Sends(sending.Dispatcher):
 
         if request.is_for_join:
             raise RuntimeError(
-                f"a task cannot answer the join of {request.task.name}(); return the value over a plug"
+                f"a task cannot answer the join of {request.task.name}(); "
+                "return the value over a plug"
             )
         socket = self._socket(request.task)
         delay = to_delay(request.delay)
@@ -324,8 +333,8 @@ class Sends(sending.Dispatcher):
         place = self._place
         if not place:
             raise RuntimeError("this worker is too old to send; run `flowctl restart` for it")
-        own = {place["home"], *(other.app.name for other in self.tasks)}
-        if task.app.name not in own:
+        own_apps = {place["home"], *(other.app.name for other in self.tasks)}
+        if task.app.name not in own_apps:
             raise RuntimeError(
                 f'cannot send to {task.app.name}/{task.socket}: a task of "{place["home"]}" '
                 "sends only within its network; connect the networks with a plug"

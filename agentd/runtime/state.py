@@ -1,8 +1,9 @@
 """The process state shared by calls: each call starts in the state that loading left.
 
-This runs after every call, and to compare everything would take as long as a small function. So calls of
-the functions by which Python changes the process are noted. Code in C may change it, too: what was not
-noted is restored after the first call that ends `INTERVAL` or more after the last comparison.
+This runs after every call, and to compare everything would take as long as a small function. So
+calls of the functions by which Python changes the process are noted. Code in C may change it, too:
+what was not noted is restored after the first call that ends `INTERVAL` or more after the last
+comparison.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from typing import Any, ClassVar
 from .console import flush
 
 INTERVAL = 0.001 if sys.version_info >= (3, 9) else 0.0
-"""Seconds after which all is compared; before Python 3.9, changes of `os.environ` cannot be noted."""
+"""Seconds after which all is compared; Python 3.8 cannot note changes of `os.environ`."""
 _NOTED = (
     (os, ("chdir", "fchdir", "umask", "putenv", "unsetenv")),
     (signal, ("signal", "setitimer", "alarm")),
@@ -38,7 +39,8 @@ _SIGNALS = tuple(
     for name in ("ALRM", "CHLD", "HUP", "INT", "PIPE", "PROF", "QUIT", "TERM", "USR1", "USR2")
 )
 
-_setlocale, _set_recursion = _locale.setlocale, sys.setrecursionlimit
+_setlocale = _locale.setlocale
+_set_recursion = sys.setrecursionlimit
 _set_timeout = socket.setdefaulttimeout
 
 
@@ -152,7 +154,7 @@ class State:
             decimal.setcontext(before.copy())
 
     def _restore_path(self) -> None:
-        """Remove folders that were added, unless a module was loaded from them: it may need more."""
+        """Remove added folders, unless a module was loaded from them: it may need more."""
         files = [str(getattr(module, "__file__", "")) for module in list(sys.modules.values())]
         self._path += [
             folder
@@ -163,5 +165,5 @@ class State:
 
 
 def _bytes(environ: Any) -> dict[Any, Any]:
-    """Return the variables as bytes, as they are kept: to decode them takes a hundred times as long."""
+    """Return the variables as the stored bytes: decoding them takes a hundred times as long."""
     return getattr(environ, "_data", None) or dict(os.environb)

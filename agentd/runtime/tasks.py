@@ -57,7 +57,7 @@ class Task:
         self._replacing_none = replacing_none(data)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
-        """Call the function with an input, in the form that the call states, and the offered values."""
+        """Call the function with an input, in the form that the call states, and `offered`."""
         if form.get("named"):
             return self._spread(value, offered)
         if "args" in form:
@@ -89,7 +89,7 @@ class Task:
 
 
 def replacing_none(parameters: list[inspect.Parameter]) -> str:
-    """Return the name of the parameter whose default replaces an input of None; empty if there is none."""
+    """Return the name of the parameter whose default replaces an input of None; empty if none."""
     first = parameters[0] if parameters else None
     if first is None or first.default is None or first.default is first.empty:
         return ""
@@ -149,8 +149,8 @@ class Output(dict):  # type: ignore[type-arg]
 
 def _context(call: dict[str, Any]) -> Context:
     """Return the context of a call; a SHORT_CALL replaces some values of its ROUTE."""
-    own = zip(("call_id", "run_id", "attempt", "parent"), call.get("short", ()))
-    return Context(**{**(call.get("context") or {}), **dict(own)})
+    replaced = zip(("call_id", "run_id", "attempt", "parent"), call.get("short", ()))
+    return Context(**{**(call.get("context") or {}), **dict(replaced)})
 
 
 MAKE: dict[str, Callable[[dict[str, Any]], Any]] = {

@@ -21,11 +21,15 @@ from .tasks import MAKE, OFFERED, Task, describe, replacing_none
 from .values import JSON, Fault, read_value
 
 _BINARY = (bytes, bytearray, memoryview)
-_BYTES, _RAW = ("bytes", "bytearray"), '{"type":"string","format":"binary"}'
+_BYTES = ("bytes", "bytearray")
+_RAW = '{"type":"string","format":"binary"}'
 
 
 class TypedTask(Task):
-    """A function of a processor with `typed: true`, or the task of an `App`, which has no reserved parameters."""
+    """A function of a processor with `typed: true`, or the task of an `App`.
+
+    The task of an `App` has no reserved parameters.
+    """
 
     keeps_marks = True
 
@@ -47,11 +51,12 @@ class TypedTask(Task):
         parameters = self._signature.parameters
         converters = self._signature.converters
         self.arguments = [
-            {**describe(position, item), "schema": _schema_text(converters[item.name])}
-            for position, item in enumerate(parameters)
+            {**describe(position, parameter), "schema": _schema_text(converters[parameter.name])}
+            for position, parameter in enumerate(parameters)
         ]
         self._parameters = [
-            (item["name"], item["kind"], item["has_default"]) for item in self.arguments
+            (parameter["name"], parameter["kind"], parameter["has_default"])
+            for parameter in self.arguments
         ]
         self._replacing_none = replacing_none(parameters)
         if self._replacing_none and not _takes_none(converters[self._replacing_none]):
@@ -64,7 +69,7 @@ class TypedTask(Task):
         return declared.signature if declared else Signature(self.function, 0, OFFERED)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
-        """Call the function with converted arguments; what it returns or yields becomes JSON values."""
+        """Call the function with converted arguments; convert what it returns or yields to JSON."""
         signature = self._signature
         try:
             args, kwargs = self._load(self._by_name(value, form), offered)
@@ -161,7 +166,9 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     signature = task.signature
     value = read_value(JSON, text.encode(), call, keeps_marks=True)
     parameters = [describe(*numbered) for numbered in enumerate(signature.parameters)]
-    kinds = [(item["name"], item["kind"], item["has_default"]) for item in parameters]
+    kinds = [
+        (parameter["name"], parameter["kind"], parameter["has_default"]) for parameter in parameters
+    ]
     given = value if is_named else arguments_of(value, kinds)
     first = signature.parameters[0]
     if first.name not in given:

@@ -8,8 +8,10 @@ from __future__ import annotations
 import json
 from typing import Any, NoReturn
 
-JSON, BYTES = "application/json", "application/octet-stream"
-MARK, LARGE = b'"$flowctl"', 1 << 20
+JSON = "application/json"
+BYTES = "application/octet-stream"
+MARK = b'"$flowctl"'
+LARGE = 1 << 20
 """As in `flowctl.portable.formats.references`, which is loaded only if a call needs it."""
 
 
@@ -162,7 +164,7 @@ def has_files(body: bytes) -> bool:
 
 
 def write_json(value: Any, call: dict[str, Any], lenient: bytes = b"") -> bytes:
-    """Return a value as JSON; what is large, or not JSON, is written to files and replaced by references.
+    """Return a value as JSON, with references to files in place of what is large or not JSON.
 
     `lenient` is Celery's JSON of the value. It is used if that has NaN or half a surrogate pair.
     """

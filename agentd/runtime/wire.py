@@ -13,11 +13,23 @@ from typing import Any
 
 from .values import encode, scan
 
-SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
+SETUP = 1
+CALL = 2
+STOP = 3
+ROUTE = 4
+SHORT_CALL = 5
 CREDIT = 8
-READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
+READY = 10
+BROKEN = 11
+OUTPUT = 12
+YIELD = 13
+DONE = 14
+FAILED = 15
+EMIT = 16
+INTERRUPTED = 17
 COLLECTED = 18
-INTERRUPT, BLOCKED = 30, 31
+INTERRUPT = 30
+BLOCKED = 31
 REQUEST = 40
 AT_ONCE = "send at once"
 """The kind of the request for sends that do not wait for an outcome."""
@@ -37,7 +49,7 @@ class Wire:
     wait_for_data: Callable[[int], None] | None = None
     """Set if a read must not block the thread."""
     on_buffered: Callable[[], None] | None = None
-    """Called when a request has read a part of another frame, which no `select` reports any more."""
+    """Called when a request has read a part of another frame, which `select` no longer reports."""
 
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
         self._socket = connection
@@ -87,16 +99,16 @@ class Wire:
         buffer = self._buffer
         if len(buffer) < _FIXED and not self._fill(_FIXED):
             return None
-        kind, head, body = FRAME.unpack_from(buffer)
-        start = _FIXED + head
-        end = start + body
+        kind, head_size, body_size = FRAME.unpack_from(buffer)
+        start = _FIXED + head_size
+        end = start + body_size
         if len(buffer) < end and not self._fill(end):
             return None
-        about = scan(buffer[_FIXED:start].decode(), 0)[0]
+        head = scan(buffer[_FIXED:start].decode(), 0)[0]
         payload = bytes(buffer[start:end])
         del buffer[:end]
         self.received += 1
-        return kind, about, payload
+        return kind, head, payload
 
     def read_credits(self) -> None:
         """Wait for data and handle its CREDIT frames; the others are left for `receive`."""
@@ -105,8 +117,8 @@ class Wire:
         if not self._fill(len(buffer) + 1):
             os._exit(70)
         while len(buffer) - start >= _FIXED:
-            kind, head, body = FRAME.unpack_from(buffer, start)
-            end = start + _FIXED + head + body
+            kind, head_size, body_size = FRAME.unpack_from(buffer, start)
+            end = start + _FIXED + head_size + body_size
             if kind == CREDIT and end <= len(buffer):
                 self.grant(scan(buffer[start + _FIXED : end].decode(), 0)[0])
                 del buffer[start:end]
@@ -133,9 +145,12 @@ class Wire:
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Send a frame whose head is a JSON text; ends the process when the worker is gone."""
-        about = head.encode("utf-8", "replace")  # half a surrogate is not JSON, escaped or not
+        # Half a surrogate is not JSON, escaped or not.
+        encoded_head = head.encode("utf-8", "replace")
         with self.lock:
-            self._waiting.append((FRAME.pack(kind, len(about), len(body)) + about + body, []))
+            self._waiting.append(
+                (FRAME.pack(kind, len(encoded_head), len(body)) + encoded_head + body, [])
+            )
             if not self._sending:  # else a signal handler prints while a frame is being sent
                 self._drain()
 

@@ -1,1 +1,4 @@
-"""Runs the tasks of a Celery application through Celery's own tracer; imported only if a processor has one."""
+"""Runs the tasks of a Celery application through Celery's own tracer.
+
+It is imported only if a processor has such an application.
+"""

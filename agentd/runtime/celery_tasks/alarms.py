@@ -1,4 +1,4 @@
-"""One thread that runs functions at given times: time limits, and sends that must not wait any longer."""
+"""One thread that runs functions at given times: time limits, and sends that are due."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from time import monotonic
 
 
 class Alarms:
-    """The thread starts with the first alarm, and is woken only by one that is earlier than it expects."""
+    """The thread starts with the first alarm; only one that is earlier than expected wakes it."""
 
     def __init__(self) -> None:
         self._set: dict[object, tuple[float, contextvars.Context, Callable[[], None]]] = {}
@@ -19,7 +19,10 @@ class Alarms:
         self._start = threading.Lock()
 
     def set(self, seconds: float, function: Callable[[], None]) -> object:
-        """Run a function after some time, in a new thread with the present context; return a key for `cancel`."""
+        """Run a function after some time, in a new thread with the present context.
+
+        Return a key for `cancel`.
+        """
         key = object()
         due = monotonic() + seconds
         self._set[key] = due, contextvars.copy_context(), function
@@ -52,7 +55,10 @@ alarms = Alarms()
 
 
 def in_real_thread(seconds: float, function: Callable[[], None]) -> Callable[[], None]:
-    """Run a function after some time, also if greenlets replace threads and none of them waits; return its `cancel`."""
+    """Run a function after some time; return a function that cancels it.
+
+    This also works if greenlets replace threads and none of them waits.
+    """
     pending = allocate_lock()
     pending.acquire()
 

@@ -39,7 +39,10 @@ class Application:
     """The application of a processor; its worker has started when this is made."""
 
     _only: ClassVar[TaskRun | None] = None
-    """The running task if there is one at a time, for its threads; the processors of a local run share an app."""
+    """The running task if there is one at a time, for its threads.
+
+    The processors of a local run share an app.
+    """
 
     def __init__(self, setup: dict[str, Any], *, is_shared: bool) -> None:
         place = setup["place"]
@@ -49,7 +52,8 @@ class Application:
         """Whether a hard time limit may end the process; not in a local run."""
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
-        self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
+        self._pid = os.getpid()
+        self._calls = setup["calls"] if self.may_exit else 1
         self._created_at = datetime.fromisoformat(setup["created_at"])
         self.app = load(setup["celery"], self._prepare)
         self._lifetime = Lifetime(self.app.conf)
@@ -102,8 +106,9 @@ class Application:
             run = only
         if run is None or run.has_ended or os.getpid() != self._pid:
             message = (
-                f"cannot {purpose} outside of a task: while a module is imported, in a worker signal, "
-                "in a child process, or in a thread that has outlived its task"
+                f"cannot {purpose} outside of a task: while a module is imported, "
+                "in a worker signal, in a child process, "
+                "or in a thread that has outlived its task"
             )
             logging.getLogger("flowctl").error(message)  # background code often catches all errors
             raise RuntimeError(message)
@@ -161,10 +166,16 @@ class CeleryTask(Task):
         self.offers = ()
         self.is_async = False
         parameters = parameters_of(self.function)
-        self.arguments = [describe(position, item) for position, item in enumerate(parameters)]
+        self.arguments = [
+            describe(position, parameter) for position, parameter in enumerate(parameters)
+        ]
         if task is None:  # by this, senders know which application a network runs
             self.module = APPLICATION_PREFIX + (application.app.main or "")
-        self._names = [item.name for item in parameters if item.kind is not item.VAR_KEYWORD]
+        self._names = [
+            parameter.name
+            for parameter in parameters
+            if parameter.kind is not parameter.VAR_KEYWORD
+        ]
 
     def start(self, call: dict[str, Any], body: bytes, _limit: int) -> Outcome:
         """Run a call."""

@@ -1,7 +1,8 @@
 """The result backend in an executor: it reaches the database through its worker.
 
-What Celery stores at the end of a task is committed with the outcome of the call, and so are the parts of chords.
-The commit that completes a chord sends `flowctl.chord`, which passes the results to the body.
+What Celery stores at the end of a task is committed with the outcome of the call, and so are the
+parts of chords. The commit that completes a chord sends `flowctl.chord`, which passes the results
+to the body.
 """
 
 from __future__ import annotations
@@ -42,7 +43,10 @@ class StoredByTask:
     """Those for the outcome; None until the task has ended."""
     added_parts = 0
     unsent: Sequence[str] = ()
-    """The tasks in the body of a failed chord. Celery revokes them: that is needless, and accounts forbid it."""
+    """The tasks in the body of a failed chord.
+
+    Celery revokes them: that is needless, and accounts forbid it.
+    """
 
     def __init__(self, call: dict[str, Any], task_id: str, flush: Callable[[], None]) -> None:
         self.call = call
@@ -90,7 +94,10 @@ class ExecutorBackend(RecordBackend):
         return [TaskRecord(*record) for record in run.request("read", ids)]
 
     def write(self, entry: Entry) -> None:
-        """Store an entry now, or with the outcome if the task has ended; the size of a chord cannot wait."""
+        """Store an entry now, or with the outcome if the task has ended.
+
+        The size of a chord cannot wait.
+        """
         run = self._run()
         if run.entries is None or entry.chord:
             run.request("write", [entry], waits=False)
@@ -98,7 +105,7 @@ class ExecutorBackend(RecordBackend):
             run.entries.append(entry)
 
     def _get_task_meta_for(self, task_id: str) -> Meta:
-        """Return a state; handlers such as `on_failure` see that of their task before it is committed."""
+        """Return a state; handlers such as `on_failure` see their task's before it is committed."""
         run = self._run()
         call_id = call_id_of(task_id)
         entries = [entry for entry in run.entries or () if entry.id == call_id]
@@ -113,9 +120,14 @@ class ExecutorBackend(RecordBackend):
         return {**meta, "date_done": self.app.now()}
 
     def _store_result(
-        self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None,
+        self,
+        task_id: str,
+        result: Any,
+        state: str,
+        traceback: Any = None,
+        request: Any = None,
         **_options: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         run = self._run()
         if state == states.SUCCESS and task_id == run.task_id and run.entries is not None:
             body = self.encode(result)
@@ -185,12 +197,16 @@ class ExecutorBackend(RecordBackend):
             task.pop_request()
 
     def _fail_body(self, body: Any, failure: ChordError, origin: Any, members: set[str]) -> None:
-        """Fail the body of a chord, and the outer chord of which it is a part: Celery would leave that waiting."""
+        """Fail the body of a chord, and the outer chord of which it is a part.
+
+        Celery would leave the outer one waiting.
+        """
         run = self._run()
         errbacks = body.options.get("link_error") or []
         if isinstance(body, group):
             run.unsent = [member.id for member in body.freeze().results]
-        # Celery links the errbacks of a chord to the chords in its header too; they are called once.
+        # Celery links the errbacks of a chord to the chords in its header too; they are called
+        # once.
         left = [e for e in errbacks if self._called_id(origin["group"], e) not in members]
         body.options["link_error"] = left
         self.chord_error_from_stack(body, failure)

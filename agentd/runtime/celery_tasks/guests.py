@@ -24,7 +24,10 @@ class _Guest:
 
 
 def connect_applications(outbox: Callable[[str], Outbox]) -> None:
-    """Give applications the transport and the backend of executors at their first use: tasks may import them late."""
+    """Give applications the transport and the backend of executors at their first use.
+
+    Tasks may import them late.
+    """
     connect, get_backend = Celery._connection, Celery._get_backend  # noqa: SLF001
     connected: WeakSet[Any] = WeakSet()
 

@@ -1,4 +1,4 @@
-"""When an executor has done its share: `worker_max_tasks_per_child` and `worker_max_memory_per_child`."""
+"""When to replace an executor: `worker_max_tasks_per_child` and `worker_max_memory_per_child`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _OWN_TASKS = (beat.TASK, CHORD_TASK, FAILURE_TASK)
 
 
 class Lifetime:
-    """Counts the tasks of an executor. As in Celery, the limits apply only to a pool of processes."""
+    """Counts the tasks of an executor. As in Celery, the limits apply only to a prefork pool."""
 
     def __init__(self, conf: Any) -> None:
         has_children = pool_of(conf) == "prefork"

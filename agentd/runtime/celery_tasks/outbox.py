@@ -1,4 +1,7 @@
-"""The tasks that a running task sends. They are committed with its outcome, unless it waits or runs long."""
+"""The tasks that a running task sends.
+
+They are committed with its outcome, unless it waits or runs long.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ class Outbox:
     retry: TaskMessage | Enqueued | None = None
     """The next attempt of the call."""
     is_immediate = False
-    """Whether each send is committed at once, so that one that is refused does not affect the others."""
+    """Whether each send is committed at once, so that a refused one does not affect the others."""
     _refusal: RuntimeError | None = None
     _alarm: object = None
     _size = 0
@@ -62,7 +65,10 @@ class Outbox:
         self.prefix = prefix
         self._waiting: list[_Item] = []
         self._flushed: set[str] = set()
-        """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
+        """The IDs of the tasks that were committed.
+
+        The worker takes a second send of one for that of a call that runs again after a crash.
+        """
         self._of_canvas: set[str] = set()
         """The IDs of the tasks that Celery has sent after the end of the function."""
         self._reachable: set[str] = set()
@@ -100,7 +106,9 @@ class Outbox:
             self._alarm = alarms.set(HELD_FOR, self._flush_late)  # not in a local run
 
     def flush(self) -> None:
-        """Commit the sends now; one that no message can carry waits for the outcome, which stores large values.
+        """Commit the sends now.
+
+        A send that no message can carry waits for the outcome, which stores large values.
 
         Raises:
             RuntimeError: the worker refused them; they stay here, and fail the call.
@@ -109,8 +117,8 @@ class Outbox:
 
     def _flush_with(self, commit: Callable[[list[_Item]], None]) -> None:
         with self._lock:
-            ready = [item for item in self._waiting if len(item[1]) <= LARGEST]
-            self._waiting = [item for item in self._waiting if len(item[1]) > LARGEST]
+            ready = [send for send in self._waiting if len(send[1]) <= LARGEST]
+            self._waiting = [send for send in self._waiting if len(send[1]) > LARGEST]
             self._size = 0
             self._cancel_alarm()
             try:
@@ -121,14 +129,14 @@ class Outbox:
                 raise
 
     def detach_retry(self) -> None:
-        """Make the next attempt a call of its own, so that this one can finish with its result."""
+        """Make the next attempt a separate call, so that this one can finish with its result."""
         with self._lock:
             if self.retry:
                 self._waiting.append((self.retry, encode(self.retry.value).encode()))
                 self.retry = None
 
     def without_canvas(self, sends: list[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
-        """Return the sends of a report without the next step of a chain, and the tasks that are linked to a success."""
+        """Return a report's sends without a chain's next step and the tasks linked to a success."""
         return [send for send in sends if send[_TASK_ID] not in self._of_canvas]
 
     def raise_refusal(self) -> None:
@@ -137,13 +145,16 @@ class Outbox:
             raise self._refusal
 
     def _check_queue(self, message: TaskMessage | Enqueued) -> None:
-        """Raise RuntimeError if a task's queue is not applied; the worker would refuse all sends with it.
+        """Raise RuntimeError if a task's queue is not applied.
 
-        Celery would swallow that error in a canvas. There the refusal fails the call, which can be retried.
+        The worker would refuse all sends with it.
+
+        Celery would swallow that error in a canvas. There the refusal fails the call, which can be
+        retried.
         """
         socket = self.prefix + message.socket
-        own = self.call["context"]["socket"]
-        if socket in self._reachable or socket.partition(".")[0] == own.partition(".")[0]:
+        own_socket = self.call["context"]["socket"]
+        if socket in self._reachable or socket.partition(".")[0] == own_socket.partition(".")[0]:
             return
         refusal = self.call["wire"].request(self.call["id"], "check", self._send(message, b""))
         if not refusal:
@@ -164,7 +175,10 @@ class Outbox:
         self._flushed.update(message.task_id for message, _ in items)
 
     def _commit_at_once(self, items: list[_Item]) -> None:
-        """Commit the sends of `on_commit`; unlike `_commit`, a comparison of versions refuses this."""
+        """Commit the sends of `on_commit`, which a comparison of versions refuses.
+
+        It does not refuse `_commit`.
+        """
         sends = [self._send(*item) for item in items]
         send_at_once(self.call, self.call["id"], sends)
         self._flushed.update(message.task_id for message, _ in items)

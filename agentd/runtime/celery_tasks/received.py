@@ -13,9 +13,14 @@ def message_of(request: dict[str, Any]) -> Any:
     """Return the attributes of a kombu message that handlers and Celery's `Request` read."""
     payload = request["args"], request["kwargs"], {name: request[name] for name in CANVAS}
     return SimpleNamespace(
-        headers=request, body=payload, payload=payload, content_type=None, content_encoding=None,
-        delivery_info=request["delivery_info"], properties=request["properties"],
-    )  # fmt: skip
+        headers=request,
+        body=payload,
+        payload=payload,
+        content_type=None,
+        content_encoding=None,
+        delivery_info=request["delivery_info"],
+        properties=request["properties"],
+    )
 
 
 def announce(worker: Any, task: Any, request: dict[str, Any]) -> None:

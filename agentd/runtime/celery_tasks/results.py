@@ -1,4 +1,4 @@
-"""Connects the result backend of an application with its calls, and defines the tasks that workers send."""
+"""Connects an application's result backend with its calls; defines the tasks that workers send."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from .task_requests import request_of
 
 
 def install(app: Any, run: Callable[[], StoredByTask]) -> bool:
-    """Give an application flowctl's backend unless it keeps another; return whether it has flowctl's."""
+    """Give an application flowctl's backend unless it keeps another; return whether it got it."""
     options = {"base": Task, "bind": True, "ignore_result": True, "shared": False}
     app.task(name=FAILURE_TASK, **options)(_report_failure)
     if other_backend(app):
@@ -35,7 +35,10 @@ def install(app: Any, run: Callable[[], StoredByTask]) -> bool:
 def outcome_of(
     stored: StoredByTask, value: Any, state: str, limit: int, *, has_backend: bool
 ) -> Outcome:
-    """Return the result of a call, and add its entries to its report; `value` is what the task returned."""
+    """Return the result of a call, and add its entries to its report.
+
+    `value` is what the task returned.
+    """
     content_type, body = stored.result or (JSON, NO_RESULT)
     if not has_backend and state == states.SUCCESS:  # the record is only for people
         with suppress(TypeError, ValueError, RecursionError):
@@ -75,6 +78,11 @@ def _report_failure(self: Any, call: Any, arguments: Any, kind: str, message: st
     else:
         task.backend.mark_as_failure(context.id, error, **options)
         signals.task_failure.send(
-            task, task_id=context.id, exception=error, args=context.args, kwargs=context.kwargs,
-            traceback=None, einfo=None,
-        )  # fmt: skip
+            task,
+            task_id=context.id,
+            exception=error,
+            args=context.args,
+            kwargs=context.kwargs,
+            traceback=None,
+            einfo=None,
+        )

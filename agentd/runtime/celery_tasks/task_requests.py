@@ -22,7 +22,8 @@ def request_of(value: Any, call: dict[str, Any], body: bytes, app: Any) -> dict[
         if "body" in entry:
             args, kwargs, canvas = decode_body(entry.pop("body"), app)
             entry.update(canvas)
-        delivery, custom = entry.pop("delivery", {}), entry.pop("headers", {})
+        delivery = entry.pop("delivery", {})
+        custom = entry.pop("headers", {})
         request = {**custom, **_DEFAULTS, "stamps": {}, **entry, "args": args, "kwargs": kwargs}
         task_id = request["id"] = request["id"] or task_id_of(call["id"])
         request["delivery_info"] = {
@@ -36,7 +37,8 @@ def request_of(value: Any, call: dict[str, Any], body: bytes, app: Any) -> dict[
     except Exception as error:
         message = f"the input is no valid task message: {type(error).__name__}: {error}"
         raise Fault("malformed", message) from error
-    request["correlation_id"], request["headers"] = task_id, custom
+    request["correlation_id"] = task_id
+    request["headers"] = custom
     request["task"] = request["task"] or call["task"]
     request["root_id"] = request["root_id"] or task_id
     request["argsrepr"] = request["argsrepr"] or repr(tuple(args))[:1024]

@@ -1,4 +1,4 @@
-"""One attempt of a task: its expiry, its time limits, and the outcome that follows from Celery's state."""
+"""One attempt of a task: its expiry, its time limits, and its outcome by Celery's state."""
 
 from __future__ import annotations
 
@@ -123,7 +123,10 @@ class TaskRun:
         raise error
 
     def _retry(self, retry: Any, info: Any) -> NoReturn:
-        """End the attempt with the reason for the next; an exception of flowctl's is no error for Sentry."""
+        """End the attempt with the reason for the next.
+
+        An exception of flowctl's is no error for Sentry.
+        """
         reason = getattr(retry, "exc", None) or retry
         report = self._call["report"]
         report["classes"] = []
@@ -156,7 +159,8 @@ class TaskRun:
         raise CallCancelled
 
     def _within_limits(self, task: Any, arguments: Any, hard: float, soft: float) -> Any:
-        self._lock, self._started = threading.Lock(), perf_counter()
+        self._lock = threading.Lock()
+        self._started = perf_counter()
         self._thread = own_thread()
         cancellations: list[Callable[[], None]] = []
         # Code in C that keeps the interpreter lock also stops the alarms.
@@ -205,7 +209,7 @@ class TaskRun:
                 raise_in(self._thread, kind)
 
     def _end_by_force(self, task: Any, limit: float) -> None:
-        """In the thread of an alarm: fail the call, and give up the process in which the task still runs."""
+        """In an alarm's thread: fail the call, and give up the process that still runs the task."""
         if not self._owner.may_exit:
             self._interrupt(TimeLimitExceeded)
             return
@@ -236,5 +240,7 @@ class TaskRun:
 def _from_task(traceback: str) -> str:
     """Return a traceback without the frames of Celery's tracer."""
     parts = traceback.split('\n  File "')
-    own = [part for part in parts[1:-1] if "/celery/app/trace.py" not in part.partition("\n")[0]]
-    return excerpt('\n  File "'.join([parts[0], *own, *parts[1:][-1:]]), TRACEBACK)
+    of_task = [
+        part for part in parts[1:-1] if "/celery/app/trace.py" not in part.partition("\n")[0]
+    ]
+    return excerpt('\n  File "'.join([parts[0], *of_task, *parts[1:][-1:]]), TRACEBACK)

@@ -54,8 +54,8 @@ def install(app: Any, running: Callable[[str], Sender]) -> None:
     `running` returns the running call, or raises an error that names the purpose which it is given.
     """
     attributes = {"Channel": Channel, "app": app, "running": staticmethod(running)}
-    own = type("Transport", (channel.Transport,), attributes)
-    app.amqp.Connection = lambda *_, **__: kombu.Connection(transport=own)
+    transport_class = type("Transport", (channel.Transport,), attributes)
+    app.amqp.Connection = lambda *_, **__: kombu.Connection(transport=transport_class)
     app._pool = app.amqp._producer_pool = None  # noqa: SLF001
     create = app.amqp._create_task_sender  # noqa: SLF001
     app.amqp._create_task_sender = lambda: watched(create())  # noqa: SLF001

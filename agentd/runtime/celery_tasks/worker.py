@@ -1,4 +1,4 @@
-"""The start and the end of an executor as the application sees them: those of a worker with one process."""
+"""An executor's start and end, shown to the application as those of a worker with one process."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ _LEVEL = "CELERY_WORKER_LOGLEVEL"
 
 
 class _Stderr:
-    """The present `sys.stderr`, which assigns text to the running call; Celery would log to the original one."""
+    """The present `sys.stderr`, which assigns text to the running call.
+
+    Celery would log to the original one.
+    """
 
     def __getattr__(self, name: str) -> Any:
         return getattr(sys.stderr, name)
@@ -25,17 +28,22 @@ class _Stderr:
 class Worker:
     """The sender of worker signals, in place of Celery's worker and of its consumer."""
 
-    pool_cls, concurrency = "solo", 1
+    pool_cls = "solo"
+    concurrency = 1
 
     def __init__(self, app: Any, processor: str, calls: int) -> None:
-        self.app, self.controller = app, self
+        self.app = app
+        self.controller = self
         self.hostname = f"{processor}@{socket.gethostname()}"
         if calls > 1:
             self.pool_cls = "threads"
             self.concurrency = calls
 
     def start(self, *, is_shared: bool) -> None:
-        """Send the signals in the order of Celery's worker; a process that `is_shared` with a test keeps its logging."""
+        """Send the signals in the order of Celery's worker.
+
+        A process that `is_shared` with a test keeps its logging.
+        """
         app = self.app
         name = self.hostname
         trace.setup_worker_optimizations(app, name)

@@ -1,4 +1,4 @@
-"""What the backend for `django.tasks` uses in an executor of Django or of Celery. It imports neither."""
+"""What the `django.tasks` backend uses in an executor of Django or Celery; imports neither."""
 
 from __future__ import annotations
 
