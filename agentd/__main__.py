@@ -54,7 +54,9 @@ DESCRIPTION = (
     "Run the agent of this host: it starts and supervises the workers, until it is stopped."
 )
 SIGNALS = {
-    "SIGTERM, SIGINT": "exit; the workers keep running, except with --stop-workers or at a shutdown",
+    "SIGTERM, SIGINT": (
+        "exit; the workers keep running, except with --stop-workers or at a shutdown"
+    ),
     "SIGHUP": "read the log level again",
 }
 EXAMPLES = "  agentd --slots 8 --label gpu=yes\n  agentd --port 8001 --stop-workers"
@@ -101,23 +103,27 @@ def run(settings: Settings, options: argparse.Namespace) -> int:
 
 
 def lasting_keys(settings: Settings) -> Path:
-    """Return the file with the keys for secrets; workers outlive the copy that systemd passes to this agent."""
+    """Return the file with the keys for secrets.
+
+    Workers outlive the copy that systemd passes to this agent.
+    """
     if not settings.origin.get("secret_keys", "").startswith("credential "):
         return settings.secret_keys
-    lasting = settings.paths.data / "secret.keys"
+    lasting_file = settings.paths.data / "secret.keys"
     try:
-        known = secret_keys.read(lasting)
+        known_keys = secret_keys.read(lasting_file)
         for key_id, private in secret_keys.read(settings.secret_keys).items():
-            if key_id not in known:
-                secret_keys.add(lasting, private)
+            if key_id not in known_keys:
+                secret_keys.add(lasting_file, private)
     except FlowError as error:
         _log.error("%s", error)
         return settings.secret_keys
-    return lasting
+    return lasting_file
 
 
 def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Daemon:
-    clock, inbox = SystemClock(), SimpleQueue[QueueItem]()
+    clock = SystemClock()
+    inbox = SimpleQueue[QueueItem]()
     description = describe_agent(
         name,
         slots=_check_slots(options.slots),
@@ -228,9 +234,12 @@ def command_line() -> argparse.ArgumentParser:
         help="executors that this host runs at the same time [default: one per core]",
     )  # fmt: skip
     parser.add_argument(
-        "--memory", metavar="SIZE", type=parse_memory, default=os.environ.get("FLOWCTL_MEMORY") or None,
+        "--memory",
+        metavar="SIZE",
+        type=parse_memory,
+        default=os.environ.get("FLOWCTL_MEMORY") or None,
         help="memory that processors can reserve on this host [default: all]",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--gpu-devices", metavar="LIST", type=parse_gpus,
         default=os.environ.get("FLOWCTL_GPU_DEVICES") or None,

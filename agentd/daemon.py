@@ -118,8 +118,8 @@ class Daemon:
         self._watcher.watch_signals(signal.SIGTERM, signal.SIGINT)
         self._watcher.watch_pipe(self._worker_processes.wakeup_pipe)
         self._watcher.start()
-        for found in self._worker_processes.recover():
-            self._recover(found)
+        for recovered in self._worker_processes.recover():
+            self._recover(recovered)
         self._state_sync.start()
         systemd.notify(systemd.READY)
         while self._code is None:
@@ -129,11 +129,11 @@ class Daemon:
         self._state_sync.stop(_FLUSH_TIMEOUT)
         return self._code
 
-    def _recover(self, found: Input) -> None:
-        if isinstance(found, Adopted):
-            self._watcher.watch(self._worker_processes.pidfd(found.key), found.key)
-            _log.info("recovered worker %s, pid %d", found.name, found.pid)
-        self._handle(found)
+    def _recover(self, recovered: Input) -> None:
+        if isinstance(recovered, Adopted):
+            self._watcher.watch(self._worker_processes.pidfd(recovered.key), recovered.key)
+            _log.info("recovered worker %s, pid %d", recovered.name, recovered.pid)
+        self._handle(recovered)
 
     def _run_once(self) -> None:
         self._start_waiting()
@@ -142,20 +142,20 @@ class Daemon:
             self._tick()
             return
         try:
-            item = self._inbox.get(timeout=min(wait, START_POLL) if self._starts else wait)
+            event = self._inbox.get(timeout=min(wait, START_POLL) if self._starts else wait)
         except Empty:
             return
-        if isinstance(item, StatusFileChanged):
+        if isinstance(event, StatusFileChanged):
             self._next_tick = 0.0
             return
-        self._handle(self._to_input(item))
-        if isinstance(item, AssignmentsRead):
-            self._worker_processes.announce(item)
-        if self._machine.is_changing or not isinstance(item, AssignmentsRead):
+        self._handle(self._to_input(event))
+        if isinstance(event, AssignmentsRead):
+            self._worker_processes.announce(event)
+        if self._machine.is_changing or not isinstance(event, AssignmentsRead):
             self._next_tick = min(self._next_tick, self._clock.monotonic() + TICK)
 
-    def _to_input(self, item: Input | ProcessEnded | SignalReceived) -> Input:
-        match item:
+    def _to_input(self, event: Input | ProcessEnded | SignalReceived) -> Input:
+        match event:
             case ProcessEnded(key):
                 return _log_exit(self._worker_processes.reap(key))
             case SignalReceived(number):
@@ -163,9 +163,9 @@ class Daemon:
                 return self._stop_request()
             case BuildFailure(key, _, reason):
                 _log.warning("%s: %s", key, reason)
-                return item
+                return event
             case _:
-                return item
+                return event
 
     def _stop_request(self) -> StopRequested:
         if systemd.is_host_stopping():
@@ -224,7 +224,8 @@ class Daemon:
 
     def _start(self, command: StartWorker) -> None:
         answer = self._worker_processes.start(command)
-        # Before the watcher: the worker may have ended already, and `Started` must precede `Exited`.
+        # Before the watcher: the worker may have ended already, and `Started` must precede
+        # `Exited`.
         self._inbox.put(answer)
         if isinstance(answer, Started):
             self._watcher.watch(self._worker_processes.pidfd(command.key), command.key)
@@ -268,9 +269,11 @@ class Daemon:
             self._next_prune = now + PRUNE_INTERVAL
             self._builders.prune(self._machine.environment_keys())
         if not self._state_sync.is_alive() and self._code is None:
-            # Without it the agent could do nothing and look healthy. A restarted agent recovers the workers.
+            # Without it the agent could do nothing and look healthy. A restarted agent recovers the
+            # workers.
             _log.error(
-                "the thread that talks to the state database failed; agentd exits, the workers keep running"
+                "the thread that talks to the state database failed; agentd exits, "
+                "the workers keep running"
             )
             self._code = 1
 
@@ -286,7 +289,8 @@ class Daemon:
         was_alarmed = self._is_alarmed
         self._is_alarmed = lookout.is_alarmed
         self._worker_processes.show_watching(is_watching=lookout.is_calm)
-        # Not if the last check is only old: under overload, the reads of all workers would add to it.
+        # Not if the last check is only old: under overload, the reads of all workers would add to
+        # it.
         if self._is_alarmed and not was_alarmed:
             self._worker_processes.notify_workers()
 

@@ -1,4 +1,4 @@
-"""Environments that processors run in: an interpreter or a container image, import folders, a pinned commit.
+"""Environments of processors: an interpreter or an image, import folders and a pinned commit.
 
 The name of an environment is a digest of its content, so a host builds equal ones once and
 deployments share them. A processor without requirements runs on the interpreter that ours is based
@@ -58,19 +58,20 @@ from flowctl.services.control import Control, open_control
 from flowctl.system.files import write_atomically
 
 _DIGEST = re.compile("[0-9a-f]{24}")
-"""The beginning of all names that agents give in the cache, which may be a folder with other content."""
+"""The beginning of all names that agents create in the cache, which may have other content."""
 KEEP_UNUSED = 7 * 24 * 3600.0
 """Seconds for which an unused environment is kept."""
 KEEP_UNUSED_UPLOAD = 3 * 3600.0
-"""The same for the files of a project: each edit makes another checkout, and fetching one again is quick."""
+"""The same for the files of a project: each edit makes a checkout, and fetching one is quick."""
 _SHEBANG_BYTES = 1 << 20
 _CHILD_HOOK = (
     "import os; from importlib.machinery import SourceFileLoader; "
     "program = os.environ.get('FLOWCTL_EXECUTOR_PROGRAM', ''); "
-    "os.path.isfile(program) and exec(SourceFileLoader('__child__', program).get_code('__child__'), "
+    "os.path.isfile(program) and "
+    "exec(SourceFileLoader('__child__', program).get_code('__child__'), "
     "{'__name__': '__child__', '__file__': program})\n"
 )
-"""Lets a Python that a task starts import the project and flowctl, which are not installed in its environment."""
+"""Lets a Python that a task starts import the project and flowctl, which are not installed."""
 
 
 class _UsageRecord(msgspec.Struct, frozen=True):
@@ -92,7 +93,8 @@ def build(
     """Build the code and packages of a deployment on this host, or reuse a build.
 
     Raises:
-        BuildFailed: code or packages cannot be fetched; the reason ends with the last lines of output.
+        BuildFailed: code or packages cannot be fetched; the reason ends with the last lines of
+            output.
     """
     settings = settings or load()
     clock = clock or SystemClock()
@@ -124,7 +126,8 @@ def _fetch(
     """Fetch the code, and record the files of its checkout before any task runs in it."""
     source = assignment.processor.spec.source
     network = assignment.processor.network
-    cache, allowed = control.settings.paths.cache, control.settings.allowed_sources
+    cache = control.settings.paths.cache
+    allowed = control.settings.allowed_sources
 
     def read(digests: Collection[str]) -> Blobs:
         return control.store.project_files.read(network, digests)
@@ -136,13 +139,13 @@ def _fetch(
     def created_at() -> datetime:
         return control.store.flows.network(network).created_at
 
-    new: list[Path] = []
+    new_checkouts: list[Path] = []
 
     def place(usual: str) -> Path:
         paths = control.settings.paths
         folder = checkout_owners.checkout_of(paths, network_id, usual, created_at, clock)
         if not folder.exists():
-            new.append(folder)
+            new_checkouts.append(folder)
         return folder
 
     if not source.has_checkout:
@@ -152,7 +155,7 @@ def _fetch(
             source, cache=cache, log=log, clock=clock, allowed=allowed, read=read, place=place
         )
     finally:  # a failure may follow the checkout
-        for folder in filter(Path.exists, new):
+        for folder in filter(Path.exists, new_checkouts):
             written_copies.record_new(cache, folder.name)
     written_copies.record_use(cache, code.checkout, network, uploaded if source.snapshot else None)
     return code
@@ -185,14 +188,10 @@ def _environment(
 
 def log_path(spec: ProcessorSpec, settings: Settings) -> Path:
     """Return the path of the build log of a processor."""
-    declared = msgspec.json.encode(
-        (
-            replace(spec.source, snapshot=""),
-            spec.requirements,
-            *filter(None, [spec.container.image]),
-        )
-    )
-    return settings.paths.logs / "builds" / f"{_digest(declared)}.log"
+    declared: list[object] = [replace(spec.source, snapshot=""), spec.requirements]
+    if spec.container.image:
+        declared.append(spec.container.image)
+    return settings.paths.logs / "builds" / f"{_digest(msgspec.json.encode(declared))}.log"
 
 
 def check_requirements(spec: ProcessorSpec) -> tuple[str, ...]:
@@ -236,8 +235,8 @@ def prune(
         else:
             record.unlink(missing_ok=True)
     removed = images.remove_unused(cache, needed, before)
-    for room in ("venvs", "checkouts", "git", interpreter.FOLDER):
-        removed += _prune_folder(cache / room, needed, before, clock)
+    for subfolder in ("venvs", "checkouts", "git", interpreter.FOLDER):
+        removed += _prune_folder(cache / subfolder, needed, before, clock)
     written_copies.forget_removed(cache)
     checkout_owners.forget_removed(settings.paths, before)
     return removed
@@ -251,7 +250,7 @@ def unused_images(
     settings: Settings,
     clock: Clock | None = None,
 ) -> list[str]:
-    """Return the ids of the images that were not used for `age` seconds, and remove them if asked to.
+    """Return the ids of the images that were unused for `age` seconds; `is_removal` removes them.
 
     `keep` returns the environments in use.
     """
@@ -293,12 +292,12 @@ def _build(
     packages = needs.packages(check_requirements(spec), base.full_version, allowed)
     python = base.path
     venv = ""
-    made_of = (packages.requirements, _platform(base), *packages.inputs)
+    ingredients = (packages.requirements, _platform(base), *packages.inputs)
     if not (packages.is_empty and _is_clean()):
-        venv = _digest(msgspec.json.encode(made_of))
+        venv = _digest(msgspec.json.encode(ingredients))
         git = git_settings(NO_REDIRECTS) if allowed else {}
         python = _venv(cache / "venvs" / venv, base, packages, log, clock, git)
-    key = _digest(msgspec.json.encode((code.identity, *made_of)))
+    key = _digest(msgspec.json.encode((code.identity, *ingredients)))
     _record(cache, key, _UsageRecord(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
     note = "\n".join(filter(None, (code.note, python_note)))
@@ -327,17 +326,23 @@ def _build_container(
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(
-        spec.container, login, cache=cache, log=log, clock=clock, is_strict=bool(allowed), python=python
-    )  # fmt: skip
+        spec.container,
+        login,
+        cache=cache,
+        log=log,
+        clock=clock,
+        is_strict=bool(allowed),
+        python=python,
+    )
     if not allows(required := needs.required_python(), image.python):
         message = f"the image has Python {image.python}, but the code requires {required}"
         raise log.fail(message, remedy="choose another image")
     packages = needs.packages(check_requirements(spec), image.python, allowed)
-    made_of = (image.id, packages.requirements, *packages.inputs)
-    folder = "" if packages.is_empty else _digest(msgspec.json.encode(made_of))
+    ingredients = (image.id, packages.requirements, *packages.inputs)
+    folder = "" if packages.is_empty else _digest(msgspec.json.encode(ingredients))
     if folder:
         install(cache / "venvs" / folder, packages, image, spec.container, log, clock)
-    key = _digest(msgspec.json.encode((code.identity, *made_of, *filter(None, [python]))))
+    key = _digest(msgspec.json.encode((code.identity, *ingredients, *filter(None, [python]))))
     use = _UsageRecord(folder, code.checkout, code.mirror, image.id, Path(python).name)
     _record(cache, key, use)
     log.write(f"ready: {_describe(code, f'{spec.container.image}, {image.digest}')}")
@@ -425,30 +430,30 @@ def _read_use(record: Path) -> _UsageRecord:
         return _UsageRecord()
 
 
-def _prune_folder(room: Path, needed: set[str], before: float, clock: Clock) -> list[str]:
-    if not room.is_dir():
+def _prune_folder(parent: Path, needed: set[str], before: float, clock: Clock) -> list[str]:
+    if not parent.is_dir():
         return []
     removed = []
-    for work, target in unfinished_builds(room):
+    for work, target in unfinished_builds(parent):
         if _DIGEST.match(work.name) and not is_locked(target):
             shutil.rmtree(work, ignore_errors=True)
             removed.append(work.name)
-    for folder in sorted(room.iterdir()):
-        is_own = _DIGEST.match(folder.name) and ".tmp-" not in folder.name
-        if is_own and folder.is_dir() and folder.name not in needed:
+    for folder in sorted(parent.iterdir()):
+        is_finished_build = _DIGEST.match(folder.name) and ".tmp-" not in folder.name
+        if is_finished_build and folder.is_dir() and folder.name not in needed:
             removed += _remove(folder, _cutoff(folder.name, before), clock)
     return removed
 
 
 def _cutoff(name: str, before: float) -> float:
-    """Return the time since which a folder must have been used to stay; `before` is that of most folders."""
+    """Return since when a folder must have been used to stay; `before` applies to most folders."""
     if name.endswith(projects.SUFFIX):
         return before + KEEP_UNUSED - KEEP_UNUSED_UPLOAD
     return before
 
 
 def _remove(folder: Path, before: float, clock: Clock) -> list[str]:
-    """Remove a folder that was not used since `before`, unless it holds data or a builder uses it now."""
+    """Remove a folder unused since `before`, unless it holds data or a builder uses it now."""
     with suppress(BuildFailed), build_lock(folder, clock=clock, wait=0.0):
         if folder.stat().st_mtime < before and not _may_hold_data(folder):
             gone = folder.with_name(f"{folder.name}.tmp-{os.getpid()}")
@@ -459,5 +464,5 @@ def _remove(folder: Path, before: float, clock: Clock) -> list[str]:
 
 
 def _may_hold_data(folder: Path) -> bool:
-    room = folder.parent
-    return room.name == "checkouts" and written_copies.may_hold_data(room.parent, folder.name)
+    parent = folder.parent
+    return parent.name == "checkouts" and written_copies.may_hold_data(parent.parent, folder.name)

@@ -63,8 +63,12 @@ class MetricsCollector:
 def health_of(view: DaemonStatus, now: float) -> tuple[HTTPStatus, dict[str, object]]:
     """Return the health of this agent: green, yellow (with a reason) or red."""
     red = now - view.at > STALE
-    yellow = bool(view.database_error or view.failing)
-    color = "red" if red else "yellow" if yellow else "green"
+    if red:
+        color = "red"
+    elif view.database_error or view.failing:
+        color = "yellow"
+    else:
+        color = "green"
     status = HTTPStatus.SERVICE_UNAVAILABLE if red else HTTPStatus.OK
     return status, {
         "status": color,

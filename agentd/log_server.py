@@ -92,7 +92,7 @@ class LogServer:
         now = control.clock.now()
         with self._lock:
             requests = {
-                key: found for key, found in self._requests.items() if found.expires_at > now
+                key: request for key, request in self._requests.items() if request.expires_at > now
             }
             self._is_busy = bool(requests)
         return requests

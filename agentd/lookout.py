@@ -1,4 +1,7 @@
-"""Watches, once for all workers of this agent, for the conditions under which each must poll the database itself."""
+"""Watches for the conditions under which each worker must poll the database itself.
+
+The agent does this once for all of its workers.
+"""
 
 from __future__ import annotations
 

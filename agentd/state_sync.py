@@ -50,8 +50,10 @@ if TYPE_CHECKING:
     from flowctl.services.control import Control
 
 _log = logging.getLogger(__name__)
-POLL, REST = 0.15, 2.0
-"""Seconds between reads of the revision: without and with change notifications."""
+POLL = 0.15
+"""Seconds between reads of the revision without change notifications."""
+REST = 2.0
+"""The same with them."""
 REREAD_INTERVAL = 10.0
 """Seconds between reads of unchanged assignments, for each hundred of them."""
 READ_PAUSE_FACTOR = 4.0
@@ -233,7 +235,8 @@ class StateSync(threading.Thread):
         if not self._outage and self._listed_at and self._seconds_until_read():
             return
         self._changed.clear()  # before the read: a later change needs another one
-        self._looked_at, revision = now, control.store.revision()
+        revision = control.store.revision()
+        self._looked_at = now
         is_recent = self._listed_at and now < self._listed_at + self._reread_after
         if self._outage or revision != self._revision or not is_recent:
             self._list_assignments(control, revision, now)

@@ -1,4 +1,4 @@
-"""The container engine of this host: podman, or docker if there is no podman or DOCKER_HOST is set."""
+"""The container engine of this host: podman, or docker without podman or if DOCKER_HOST is set."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ WORKER_LABEL = "flowctl.worker"
 
 
 BUILD = "build"
-"""Value of `OWNER_LABEL` for containers of builds; `WORKER_LABEL` then is the process of the agent."""
+"""`OWNER_LABEL` of containers of builds; their `WORKER_LABEL` is the pid of the agent."""
 
 
 def find_engine() -> str:
     """Return the path of the engine's program; empty if there is none that this process can use."""
-    found = _installed_engine()
-    return "" if _is_forbidden(found) else found
+    engine = _installed_engine()
+    return "" if _is_forbidden(engine) else engine
 
 
 def forbidden_engine() -> str:
     """Return `podman` if this host has it, but the unit of the agent forbids what it needs."""
-    found = _installed_engine()
-    return engine_name(found) if _is_forbidden(found) else ""
+    engine = _installed_engine()
+    return engine_name(engine) if _is_forbidden(engine) else ""
 
 
 def _installed_engine() -> str:
@@ -52,7 +52,7 @@ def _installed_engine() -> str:
 
 
 def _is_forbidden(engine: str) -> bool:
-    """Return whether podman would fail here: without root, it needs a program that changes its user."""
+    """Return whether podman would fail here: without root, it needs a setuid program."""
     is_local = not any(os.environ.get(name) for name in _PODMAN_SERVICE)
     return (
         engine_name(engine) == "podman" and is_local and os.geteuid() != 0 and _no_new_privileges()
@@ -72,12 +72,12 @@ def engine_name(engine: str) -> str:
 
 def engine_environment() -> dict[str, str]:
     """Return the variables for the engine's program: no credentials of flowctl."""
-    own = {
+    engine_variables = {
         name: value
         for name, value in os.environ.items()
         if name in VARIABLES or name.startswith(PREFIXES)
     }
-    return tool_environment() | own
+    return tool_environment() | engine_variables
 
 
 def run_command(
@@ -89,24 +89,25 @@ def run_command(
     mounts: Mapping[str, str] | None = None,
     options: Iterable[str] = (),
 ) -> list[str]:
-    """Return the command that runs `program`, which is Python with its arguments, in a new container.
+    """Return the command that runs `program`, Python with its arguments, in a new container.
 
     `mounts` are folders of this host that the container can read, by their place in it. Do not pass
     secrets in `options`: other users of the host can read them.
     """
-    words = [*shlex.split(container.entrypoint), *program]
-    return [
-        *(engine, "run", "--rm", "--pull=never", *options),
-        # Python is the first process, for which the kernel ignores SIGTERM.
-        "--stop-signal=SIGKILL",
-        # SELinux would refuse the connection to the worker, and files that have no label for containers.
-        "--security-opt=label=disable",
-        *(f"--volume={volume}" for volume in container.volumes),
-        *(mount_option(source, target) for target, source in (mounts or {}).items()),
-        *([f"--network={container.network}"] if container.network else []),
-        *([f"--user={container.user}"] if container.user else []),
-        *(f"--entrypoint={words[0]}", image, *words[1:]),
-    ]
+    command = [engine, "run", "--rm", "--pull=never", *options]
+    # Python is the first process, for which the kernel ignores SIGTERM.
+    command.append("--stop-signal=SIGKILL")
+    # SELinux would refuse the connection to the worker, and files that have no label for
+    # containers.
+    command.append("--security-opt=label=disable")
+    command += [f"--volume={volume}" for volume in container.volumes]
+    command += [mount_option(source, target) for target, source in (mounts or {}).items()]
+    if container.network:
+        command.append(f"--network={container.network}")
+    if container.user:
+        command.append(f"--user={container.user}")
+    entrypoint, *arguments = [*shlex.split(container.entrypoint), *program]
+    return [*command, f"--entrypoint={entrypoint}", image, *arguments]
 
 
 def run_for_build(
@@ -143,7 +144,8 @@ def run_for_build(
 def mount_option(source: str, target: str, *, is_writable: bool = False) -> str:
     """Return the option that mounts a folder; its value is a line of CSV."""
     fields = ["type=bind", f"source={source}", f"target={target}"]
-    fields += [] if is_writable else ["readonly"]
+    if not is_writable:
+        fields.append("readonly")
     quoted = (
         '"' + field.replace('"', '""') + '"' if {",", '"'} & {*field} else field for field in fields
     )

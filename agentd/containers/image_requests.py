@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 FindImages = Callable[[float, bool], list[str]]
-"""Returns the images that were not used for so many seconds; removes them if the second value is true."""
+"""Returns the images unused for so many seconds; removes them if the second argument is true."""
 
 
 class UnusedImages:
@@ -29,7 +29,7 @@ class UnusedImages:
         self._agent = agent
         self._place = place
         self._thread: threading.Thread | None = None
-        self._found: list[str] | None = None
+        self._images: list[str] | None = None
 
     def respond(self, control: Control) -> None:
         """Start the thread, and report what it has found."""
@@ -45,19 +45,19 @@ class UnusedImages:
                 daemon=True,
             )
             self._thread.start()
-        elif self._found is not None:
+        elif self._images is not None:
             answer = unused_images.ImagesAnswer(
-                agent=self._agent, place=self._place, images=tuple(self._found)
+                agent=self._agent, place=self._place, images=tuple(self._images)
             )
             daemon_requests.respond(control.store, self._request_id, answer)
-            self._found = None
+            self._images = None
 
     def _run(self, age: float, is_removal: bool) -> None:
         try:
-            found = self._find(age, is_removal)
+            images = self._find(age, is_removal)
         except (FlowError, OSError) as error:
             _log.warning("cannot remove unused images: %s", error)
             return
         if is_removal:
-            _log.info("removed %d unused images for flowctl gc", len(found))
-        self._found = found
+            _log.info("removed %d unused images for flowctl gc", len(images))
+        self._images = images

@@ -1,7 +1,7 @@
 """Images of processors: pull them, start Python in them, and remove those that are no longer used.
 
-A record in the cache names each image that was checked on this host. Only images that flowctl pulled
-are removed.
+A record in the cache names each image that was checked on this host. Only images that flowctl
+pulled are removed.
 """
 
 from __future__ import annotations
@@ -105,8 +105,8 @@ class _ImageInspection(Struct, frozen=True, rename="pascal"):
     def preload(self) -> str:
         """The variable LD_PRELOAD."""
         variables = (self.config and self.config.env) or ()
-        found = (line.partition("=") for line in variables)
-        return next((value for name, _, value in found if name == interpreter.PRELOAD), "")
+        assignments = (line.partition("=") for line in variables)
+        return next((value for name, _, value in assignments if name == interpreter.PRELOAD), "")
 
 
 def prepare(
@@ -121,8 +121,8 @@ def prepare(
 ) -> Image:
     """Return the image of a container, pulled and checked; `login` is USER:PASSWORD or empty.
 
-    With `is_strict` a short name means the public registry, not an image built on this host. `python`
-    is the folder of the interpreter to mount; by default the image must contain one.
+    With `is_strict` a short name means the public registry, not an image built on this host.
+    `python` is the folder of the interpreter to mount; by default the image must contain one.
 
     Raises:
         BuildFailed: there is no container engine or no such image, or its Python cannot be used.
@@ -138,28 +138,30 @@ def prepare(
         raise log.fail("this host has no container engine", remedy=remedy)
     name = full_name(container.image) if is_strict else container.image
     with build_lock(cache / FOLDER / _file_name(container.image), clock=clock):
-        before = _inspect(engine, name, log)
-        found, note = _pull(engine, container, login, before, log)
-        path = cache / FOLDER / f"{_file_name(found.id)}.json"
-        record = _read(path) or _ImageRecord(engine, found.id)
+        previous = _inspect(engine, name, log)
+        image, note = _pull(engine, container, login, previous, log)
+        path = cache / FOLDER / f"{_file_name(image.id)}.json"
+        record = _read(path) or _ImageRecord(engine, image.id)
         record = msgspec.structs.replace(
-            record, was_pulled=record.was_pulled or before is None or before.id != found.id
+            record, was_pulled=record.was_pulled or previous is None or previous.id != image.id
         )
         options = (container.entrypoint, container.user, container.network, container.volumes)
-        way = repr((*options, python) if python else options)
-        if way not in record.checked or not (python or record.python):
-            version = _check(engine, found, container, log, python)
+        start_method = repr((*options, python) if python else options)
+        if start_method not in record.checked or not (python or record.python):
+            version = _check(engine, image, container, log, python)
             record = msgspec.structs.replace(
-                record, checked=(*record.checked, way), python=record.python if python else version
+                record,
+                checked=(*record.checked, start_method),
+                python=record.python if python else version,
             )
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
-    return Image(engine, found.id, found.shown, note, found.preload, record.python or "3")
+    return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
 
 
 def remove_unused(
     cache: Path, needed: set[str], before: float, *, is_dry_run: bool = False
 ) -> list[str]:
-    """Remove the images that flowctl pulled and that were not used since `before`; return their ids.
+    """Remove the images that flowctl pulled and that are unused since `before`; return their ids.
 
     With `is_dry_run`, only return them.
     """
@@ -169,7 +171,8 @@ def remove_unused(
         if record is None or record.id in needed or path.stat().st_mtime >= before:
             continue
         if is_dry_run:
-            removed += [record.id] if record.was_pulled else []
+            if record.was_pulled:
+                removed.append(record.id)
             continue
         if record.was_pulled:
             if not _remove(record, BuildLog(cache / FOLDER / "removed.log")):
@@ -198,9 +201,13 @@ def _inspect(engine: str, name: str, log: BuildLog) -> _ImageInspection | None:
     command = [engine, "image", "inspect", name]
     try:
         text = run(
-            command, "looking for the image", log=log, timeout=CHECK_SECONDS, env=engine_environment(),
+            command,
+            "looking for the image",
+            log=log,
+            timeout=CHECK_SECONDS,
+            env=engine_environment(),
             is_logged=False,
-        )  # fmt: skip
+        )
     except BuildFailed as error:
         if _MISSING.search(str(error)):
             return None
@@ -226,19 +233,23 @@ def _pull(
         with _login_options(engine, full, login) as (before, after):
             command = [engine, *before, "pull", *after, full]
             run(
-                command, f"pulling the image {full}", log=log, timeout=PULL_SECONDS,
-                env=engine_environment(), max_file_size=_MAX_LAYER,
-            )  # fmt: skip
+                command,
+                f"pulling the image {full}",
+                log=log,
+                timeout=PULL_SECONDS,
+                env=engine_environment(),
+                max_file_size=_MAX_LAYER,
+            )
     except BuildFailed as error:
         if present is None:
             raise _explain(error, engine, log, full) from error
         note = f"the image cannot be pulled; using {present.shown[:19]} from an earlier pull"
         log.write(note)
         return present, note
-    found = _inspect(engine, full, log)
-    if found is None:
+    pulled = _inspect(engine, full, log)
+    if pulled is None:
         raise log.fail(f"{engine_name(engine)} pulled {full}, but cannot find it")
-    return found, ""
+    return pulled, ""
 
 
 @contextmanager
@@ -259,29 +270,31 @@ def _login_options(engine: str, image: str, login: str) -> Iterator[tuple[list[s
 
 
 def _check(
-    engine: str, found: _ImageInspection, container: Container, log: BuildLog, python: str
+    engine: str, image: _ImageInspection, container: Container, log: BuildLog, python: str
 ) -> str:
     """Start Python as executors do; check and return its version."""
     command = interpreter.command() if python else [interpreter.IN_IMAGE, "-I", "-S"]
     command = run_command(
         engine,
-        found.id,
+        image.id,
         container,
         [*command, "-c", PRINT_VERSION],
         mounts={interpreter.PLACE: python} if python else {},
-        options=interpreter.without_preload(found.preload) if python else (),
+        options=interpreter.without_preload(image.preload) if python else (),
     )
     if python and not procfs.has_emulators():
-        _check_platform(found, container, log)  # Python is that of this host, and starts anyway
+        _check_platform(image, container, log)  # Python is that of this host, and starts anyway
     try:
         what = "starting Python in a container"
         text = run_for_build(engine, command, what, log=log, timeout=CHECK_SECONDS)
     except BuildFailed as error:
-        _check_platform(found, container, log)
+        _check_platform(image, container, log)
         if not python and has_no_python(error):
             raise log.fail(
                 f"the image {container.image} contains no python3, which functions need",
-                remedy="install Python 3.8 or newer in the image, or use one such as python:3.12-slim",
+                remedy=(
+                    "install Python 3.8 or newer in the image, or use one such as python:3.12-slim"
+                ),
             ) from error
         raise _explain(error, engine, log) from error
     version = re.search(r"^python (\d+) (\d+) (\d+)$", text, re.MULTILINE)
@@ -292,19 +305,21 @@ def _check(
         )
     if (int(version[1]), int(version[2])) < OLDEST_PYTHON:
         raise log.fail(
-            f"the image {container.image} contains Python {version[1]}.{version[2]}, which is too old "
-            "for functions",
+            f"the image {container.image} contains Python {version[1]}.{version[2]}, "
+            "which is too old for functions",
             remedy="use an image with Python 3.8 or newer",
         )
     return ".".join(version.groups())
 
 
-def _check_platform(found: _ImageInspection, container: Container, log: BuildLog) -> None:
+def _check_platform(image: _ImageInspection, container: Container, log: BuildLog) -> None:
     machine = _PLATFORMS.get(platform.machine(), platform.machine())
-    if found.architecture not in ("", machine):
+    if image.architecture not in ("", machine):
         raise log.fail(
-            f"the image {container.image} is for {found.architecture}, and this host is {machine}",
-            remedy=f"build it for {machine} too, or limit the processor to other hosts with `labels`",
+            f"the image {container.image} is for {image.architecture}, and this host is {machine}",
+            remedy=(
+                f"build it for {machine} too, or limit the processor to other hosts with `labels`"
+            ),
         )
 
 
@@ -324,8 +339,8 @@ _REMEDIES = {
         "start the service of {engine}, and let the user of the agent use it"
     ),
     "newuidmap|subuid|subgid|unable to setup user|cannot clone": (
-        "add the user of the agent to /etc/subuid and /etc/subgid, or remove `user`; if the agent is a "
-        "systemd service, run as root: flowctl service install podman"
+        "add the user of the agent to /etc/subuid and /etc/subgid, or remove `user`; "
+        "if the agent is a systemd service, run as root: flowctl service install podman"
     ),
     "slirp4netns|pasta": "write network: host or network: none, or let the user open /dev/net/tun",
     "statfs .*: no such file": "create this folder on the host, or correct `volumes`",
@@ -337,8 +352,10 @@ _REMEDIES = {
 def _explain(error: BuildFailed, engine: str, log: BuildLog, image: str = "") -> BuildFailed:
     """Return an error of the engine with a remedy."""
     text = str(error)
-    found = (remedy for words, remedy in _REMEDIES.items() if re.search(words, text, re.IGNORECASE))
-    remedy = next(found, "try it by hand: {engine} " + (f"pull {image}" if image else "info"))
+    remedies = (
+        remedy for pattern, remedy in _REMEDIES.items() if re.search(pattern, text, re.IGNORECASE)
+    )
+    remedy = next(remedies, "try it by hand: {engine} " + (f"pull {image}" if image else "info"))
     return log.fail(text, remedy=remedy.format(engine=engine_name(engine)))
 
 

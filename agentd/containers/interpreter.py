@@ -1,7 +1,8 @@
 """The interpreter that runs programs in containers: a copy of the Python that runs the agent.
 
-It is started through its own dynamic loader and finds its libraries beside itself, so it uses nothing of the
-image: that may have no Python, an old one, or another C library. Functions run on the Python of their image.
+It is started through its own dynamic loader and finds its libraries beside itself, so it uses
+nothing of the image: that may have no Python, an old one, or another C library. Functions run on
+the Python of their image.
 """
 
 from __future__ import annotations
@@ -97,15 +98,15 @@ def _copy(program: Path, loader: Path, folder: Path, log: BuildLog) -> None:
 def _loader(log: BuildLog) -> Path:
     """Return the dynamic loader of this process."""
     mapped = map(Path, processes.own_mapped_files())
-    found = next((file for file in mapped if re.fullmatch(r"ld\S*\.so[.\d]*", file.name)), None)
-    if found is None:
+    loader = next((file for file in mapped if re.fullmatch(r"ld\S*\.so[.\d]*", file.name)), None)
+    if loader is None:
         remedy = "run agentd with a Python that is linked dynamically"
         raise log.fail("the Python of the agent has no dynamic loader", remedy=remedy)
-    return found
+    return loader
 
 
 def _copy_libraries(loader: Path, file: Path, folder: Path) -> bool:
-    """Copy the libraries that a program or module needs; return whether this host has all of them."""
+    """Copy the libraries that a program or module needs; return whether all were found."""
     listed = subprocess.run(
         [str(loader), "--list", str(file)],
         stdin=subprocess.DEVNULL,

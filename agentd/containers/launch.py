@@ -1,8 +1,8 @@
 """Executors in containers. They have the same connections to their worker as others.
 
 The first process of a container (`agentd/runtime/container.py`) receives the executor's ends of the
-connections. So a call takes the same way as without a container. When the worker ends, the kernel closes
-the connection to the first process, which then ends the container.
+connections. So a call takes the same way as without a container. When the worker ends, the kernel
+closes the connection to the first process, which then ends the container.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class ContainedExecutor:
                 self._control.send(bytes([number]))
 
     def reap(self) -> int:
-        """Return the exit status of the executor after all processes in the container have ended."""
+        """Return the executor's exit status once all processes in the container have ended."""
         status = _KILLED if self._is_ended else self._read_status()
         self.end()
         if not self._is_gone(_END_SECONDS):
@@ -117,7 +117,7 @@ class ContainedExecutor:
         return not is_starting and self._is_gone(0.0)
 
     def _is_gone(self, seconds: float) -> bool:
-        """Wait for the end of the first process, which is the last to end; return whether it came."""
+        """Wait for the first process, which is the last to end; return whether it has ended."""
         if self._first_process >= 0:
             if not ready(seconds, self._first_process):
                 return False
@@ -126,7 +126,7 @@ class ContainedExecutor:
         return True
 
     def _read_status(self) -> int:
-        """Return the exit status that the first process reports; that of a kill if it reports none."""
+        """Return the exit status that the first process reports, or else that of a kill."""
         if self._control:
             with suppress(OSError):
                 self._control.settimeout(_STATUS_SECONDS)
@@ -148,7 +148,7 @@ class ContainedExecutor:
             self._on_start()
 
     def _report(self, reason: str) -> None:
-        """Tell the worker why the executor cannot start, unless it was ended."""
+        """Report to the worker why the executor cannot start, unless it was ended."""
         with suppress(OSError):
             if not self._is_ended:
                 head = {"type": "container", "message": reason}

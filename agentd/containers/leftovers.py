@@ -1,7 +1,7 @@
 """Removal of containers whose worker has ended.
 
-Normally they end with their worker, and the engine removes them. Some remain if the engine was killed as
-well, or if the host lost power.
+Normally they end with their worker, and the engine removes them. Some remain if the engine was
+killed as well, or if the host lost power.
 """
 
 from __future__ import annotations
@@ -31,12 +31,11 @@ def remove_in_background(cache: Path, owner: Path, living: Callable[[], Collecti
 
     Those of builds are removed if the agent that built has ended.
 
-    `living` returns the tokens of the present workers. It is called after the containers were listed, and
-    workers are in it before they start one.
+    `living` returns the tokens of the present workers. It is called after the containers were
+    listed, and workers are in it before they start one.
     """
-    if (cache / FOLDER).is_dir() and (
-        engine := find_engine()
-    ):  # else this host has had no containers
+    # Without the folder, this host has had no containers.
+    if (cache / FOLDER).is_dir() and (engine := find_engine()):
         threading.Thread(
             target=_remove, args=(engine, owner, living), name="containers", daemon=True
         ).start()
@@ -44,20 +43,24 @@ def remove_in_background(cache: Path, owner: Path, living: Callable[[], Collecti
 
 def _remove(engine: str, owner: Path, living: Callable[[], Collection[str]]) -> None:
     try:
-        found = _run(engine, "ps", "--all", "--quiet", f"--filter=label={OWNER_LABEL}").split()
-        if not found:
+        container_ids = _run(
+            engine, "ps", "--all", "--quiet", f"--filter=label={OWNER_LABEL}"
+        ).split()
+        if not container_ids:
             return
         labels = " ".join(
             f'{{{{index .Config.Labels "{name}"}}}}' for name in (WORKER_LABEL, OWNER_LABEL)
         )
-        listed = _run(engine, "container", "inspect", f"--format={{{{.Id}}}} {labels}", *found)
-        known = living()
-        stale = [
-            container
-            for container, worker, place in (line.split(" ", 2) for line in listed.splitlines())
-            if (place == str(owner) and worker not in known)
-            or (place == BUILD and not procfs.exists(worker))
-        ]
+        listed = _run(
+            engine, "container", "inspect", f"--format={{{{.Id}}}} {labels}", *container_ids
+        )
+        living_workers = living()
+        stale = []
+        for line in listed.splitlines():
+            container, worker, place = line.split(" ", 2)
+            has_worker_ended = place == str(owner) and worker not in living_workers
+            if has_worker_ended or (place == BUILD and not procfs.exists(worker)):
+                stale.append(container)
         if stale:
             _run(engine, "rm", "--force", *stale)
             _log.info("removed %d containers of workers that have ended", len(stale))

@@ -1,4 +1,4 @@
-"""Packages of processors in containers: the tools run in the image, and fill a folder of the cache.
+"""Packages of processors in containers: tools run in the image and fill a folder of the cache.
 
 So the packages fit the Python and the libraries of the image, whatever this host has.
 """
@@ -80,22 +80,30 @@ class _Runner:
         command = self._command(program, list(variables), [*files, *self._local()], cwd)
         try:
             return run_for_build(
-                engine, command, f"{what} in the image", log=self.log, variables=variables,
+                engine,
+                command,
+                f"{what} in the image",
+                log=self.log,
+                variables=variables,
                 timeout=installation.INSTALL_SECONDS,
                 shown=[engine_name(engine), "run", self.container.image, *program],
-            )  # fmt: skip
+            )
         except BuildFailed as error:
             if has_no_python(error):
                 raise self.log.fail(
-                    f"the image {self.container.image} contains no python3 to install the requirements",
-                    remedy="remove `requirements`, and install the packages when the image is built",
+                    f"the image {self.container.image} contains no python3 to install "
+                    "the requirements",
+                    remedy=(
+                        "remove `requirements`, and install the packages when the image is built"
+                    ),
                 ) from error
             raise
 
     def _command(
         self, program: Sequence[str], names: Sequence[str], files: Sequence[str], cwd: Path
     ) -> list[str]:
-        # With both engines, the files belong to the user of the agent, who must be able to remove them.
+        # With both engines, the files belong to the user of the agent, who must be able to remove
+        # them.
         is_podman = engine_name(self.image.engine) == "podman"
         user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
         # Code without a network needs its packages all the same.
@@ -124,9 +132,9 @@ class _Runner:
 
 
 def _take_packages(environment: Path, folder: Path) -> None:
-    """Move the packages and programs of a virtual environment into a folder for the Python of the image."""
-    for item in next(environment.glob("lib/*/site-packages")).iterdir():
-        shutil.move(item, folder)
+    """Move a virtual environment's packages and programs into a folder for the image's Python."""
+    for entry in next(environment.glob("lib/*/site-packages")).iterdir():
+        shutil.move(entry, folder)
     (folder / "bin").mkdir(exist_ok=True)
     path = re.escape(os.fsencode(environment))
     interpreter = re.compile(rb"\A#!(?:/bin/sh\n'''exec' .?)?%b/bin/python.*(?:\n' ''')?" % path)

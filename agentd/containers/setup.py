@@ -57,7 +57,7 @@ def python_command(spec: ProcessorSpec, identity: Identity) -> list[str]:
 def launcher(
     spec: ProcessorSpec, identity: Identity, scratch: Path, values: Path, env: Mapping[str, str]
 ) -> Callable[[int], ContainedExecutor]:
-    """Return a function that starts an executor in a container, given the descriptor of its permits."""
+    """Return a function that starts an executor in a container, given its permits' descriptor."""
     python = python_command(spec, identity)
     if python and identity.preload:
         env = {interpreter.PRELOAD: identity.preload} | dict(env)
@@ -68,8 +68,8 @@ def launcher(
     mounts[f"{MOUNT}/portable"] = str(Path(portable.__file__).resolve().parent)
     if python:
         mounts[interpreter.PLACE] = identity.python
-    # The next executor gets other GPUs; a local run, which has no token, ends soon. A container does not
-    # see what is mounted below its volumes after its start.
+    # The next executor gets other GPUs; a local run, which has no token, ends soon. A container
+    # does not see what is mounted below its volumes after its start.
     keeps_one = bool(identity.token) and not gpus and not spec.container.volumes
     kind = (*gpus, repr(spec.container), *_identities(mounts.values()))
 
@@ -129,22 +129,23 @@ def _prepared_container(_worker: str) -> PreparedContainer:
 def _identities(folders: Iterable[str]) -> Iterator[tuple[str, int, int]]:
     """Yield the mounted folders; one that was replaced is another one, though its path is the same.
 
-    Volumes are not among them: the worker would wait for a network file system that does not respond.
+    Volumes are not among them: the worker would wait for a network file system that does not
+    respond.
     """
     for path in folders:
         with suppress(OSError):  # the engine reports the error
-            found = Path(path).stat()
-            yield path, found.st_dev, found.st_ino
+            status = Path(path).stat()
+            yield path, status.st_dev, status.st_ino
 
 
 def _code(spec: ProcessorSpec, identity: Identity) -> set[str]:
     """Return the folders with the code, which have the same path in the container."""
-    found = {spec.source.path} if spec.source.path.startswith("/") else set()
+    folders = {spec.source.path} if spec.source.path.startswith("/") else set()
     cache = Path(identity.cache)
     for path in map(Path, filter(None, (*identity.paths, identity.packages))):
         if path.is_relative_to(cache):
             # The whole checkout: the code may read files beside its folder.
             path = cache.joinpath(*path.relative_to(cache).parts[:2])
             share_tree(path)
-        found.add(str(path))
-    return found
+        folders.add(str(path))
+    return folders

@@ -1,8 +1,8 @@
 """Containers that wait for the order to start an executor.
 
-The first process of a container (`agentd/runtime/container.py`) connects to the worker over a Unix socket in a
-mounted folder. The engine needs most of the time that a new executor takes, so a worker keeps one container
-ready for the next one.
+The first process of a container (`agentd/runtime/container.py`) connects to the worker over a Unix
+socket in a mounted folder. The engine needs most of the time that a new executor takes, so a worker
+keeps one container ready for the next one.
 """
 
 from __future__ import annotations
@@ -164,7 +164,8 @@ class PreparedContainer:
         with self._lock:
             if self._container is None:
                 with suppress(OSError):  # the next executor will start one, or report the reason
-                    self._kind, self._container = kind, start()
+                    self._container = start()
+                    self._kind = kind
 
 
 def _finish(client: subprocess.Popen[bytes]) -> None:

@@ -1,6 +1,7 @@
-"""The variables by which the programs that an application starts in place send to the cluster of its agent.
+"""Variables that let programs started by an application in place send to its agent's cluster.
 
-They contain no password. They are not stored, because a recovered network belongs to another cluster.
+They contain no password. They are not stored, because a recovered network belongs to another
+cluster.
 """
 
 from __future__ import annotations
@@ -20,13 +21,13 @@ _SELECTING = {*_OF_FILES, "FLOWCTL_HOME", "FLOWCTL_CONTEXT", "FLOWCTL_STATE", "F
 def of_agent(settings: Settings) -> dict[str, str]:
     """Return the folders of an agent, and the context that leads to its cluster.
 
-    Without such a context, programs get the addresses without their passwords: a failed login is better
-    than a send to the default cluster.
+    Without such a context, programs get the addresses without their passwords: a failed login is
+    better than a send to the default cluster.
     """
     if settings.allowed_sources:  # this host does not trust the code
         return {}
-    own = settings.environment()
-    files = {name: own[name] for name in _OF_FILES}
+    environment = settings.environment()
+    files = {name: environment[name] for name in _OF_FILES}
     for context in _context_names(settings):
         variables = files | {"FLOWCTL_CONTEXT": context}
         with suppress(FlowError):
@@ -36,7 +37,7 @@ def of_agent(settings: Settings) -> dict[str, str]:
 
 
 def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
-    """Return those of the agent for an application in place; a private instance keeps all applications private."""
+    """Return the agent's variables for an application in place, or any in a private instance."""
     is_in_place = spec.source.kind is SourceKind.PATH
     if spec.source.application and (is_in_place or settings.paths.private_mark.exists()):
         return of_agent(settings)
@@ -46,7 +47,7 @@ def offered_to(spec: ProcessorSpec, settings: Settings) -> dict[str, str]:
 def for_processor(
     spec: ProcessorSpec, offered: Mapping[str, str], declared: Collection[str]
 ) -> dict[str, str]:
-    """Return those that a processor gets; none if its `declared` variables select a cluster."""
+    """Return the variables that a processor gets; none if its `declared` ones select a cluster."""
     is_isolated = spec.container.image or spec.run_as
     return dict(offered) if not is_isolated and _SELECTING.isdisjoint(declared) else {}
 

@@ -22,11 +22,14 @@ class ForkRequest(msgspec.Struct, frozen=True, tag=True):
     python: str
     """The interpreter of its spare executor; empty for none."""
     log: str = ""
-    """The log of the deployment that it gets at once; empty for a spare worker, which prepares meanwhile."""
+    """The log of the deployment that it gets at once; empty for a spare worker.
+
+    A spare worker prepares until it gets a deployment.
+    """
 
 
 class ExitRequest(msgspec.Struct, frozen=True, tag=True):
-    """Tell the exit code of a worker that has ended; the answer is `UNKNOWN` if another process forked it."""
+    """Return the exit code of an ended worker, or `UNKNOWN` if another process forked it."""
 
     pid: int
 
@@ -39,7 +42,7 @@ class BeginRequest(msgspec.Struct, frozen=True):
 
 
 def allows_spare(spec: ProcessorSpec) -> bool:
-    """Return whether a spare executor is worth starting for a processor; its worker checks that it suits."""
+    """Return whether to start a spare executor for a processor; its worker checks that it suits."""
     return not (
         spec.env or spec.run_as or spec.memory or spec.container.image or spec.resources.gpu
     )

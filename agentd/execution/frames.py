@@ -32,7 +32,7 @@ class Kind(IntEnum):
     ROUTE = 4
     """The part of a CALL head that the following SHORT_CALL frames share."""
     SHORT_CALL = 5
-    """Its head is the array of id, run, attempt and parent; its DONE omits the id and default values."""
+    """Its head is the array of id, run, attempt and parent; its DONE omits the id and defaults."""
     CREDIT = 8
     """A stream may send another portion of values; with a `number`, the answer to a REQUEST."""
     READY = 10
@@ -49,7 +49,10 @@ class Kind(IntEnum):
     INTERRUPT = 30
     """To an executor with many calls: a timeout or a cancellation of one of them."""
     BLOCKED = 31
-    """The line at which a long call is; from such an executor without an id, the line that blocks its event loop."""
+    """The current line of a long call.
+
+    From an executor with many calls and without an id: the line that blocks its event loop.
+    """
     REQUEST = 40
     """A running call needs the database; see `worker/commit/requests.py`."""
 
@@ -93,16 +96,16 @@ class Reader:
         start = 0
         self._needed = _FIXED.size
         while len(view) - start >= _FIXED.size:
-            kind, head, body = _FIXED.unpack_from(view, start)
-            if head + body > _LIMIT:
+            kind, head_size, body_size = _FIXED.unpack_from(view, start)
+            if head_size + body_size > _LIMIT:
                 raise Malformed("an executor sent data that are not a frame")
-            end = start + _FIXED.size + head + body
+            end = start + _FIXED.size + head_size + body_size
             if end > len(view):
                 self._needed = end - start
                 break
             try:
-                about = _decode(view[start + _FIXED.size : end - body])
-                frames.append(Frame(_KINDS[kind], about, view[end - body : end]))
+                head = _decode(view[start + _FIXED.size : end - body_size])
+                frames.append(Frame(_KINDS[kind], head, view[end - body_size : end]))
             except (KeyError, ValueError, msgspec.DecodeError) as error:
                 raise Malformed("an executor sent an unreadable frame") from error
             start = end

@@ -25,7 +25,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """Path of the status file."""
     commit: str = ""
     generation: int = -1
-    """That of the project in `paths`, which the agent updates for each new one; -1 for other sources."""
+    """That of the project in `paths`, which the agent keeps up to date; -1 for other sources."""
     engine: str = ""
     """Path of the program that runs containers; empty if the code runs without one."""
     image: str = ""

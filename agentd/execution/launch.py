@@ -28,7 +28,7 @@ START = (
     "del sys.argv[0]; __file__ = sys.argv[0]; sys.path[:] = filter(None, sys.path); "
     "exec(SourceFileLoader('__main__', __file__).get_code('__main__'))"
 )
-"""Runs a program from its bytecode: Python itself compiles what it runs as a script at each start."""
+"""Runs a program from its bytecode: Python would compile a script again at each start."""
 ALLOWED = frozenset({"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL"})
 """Variables of the worker that user code may see, beside LC_*; they contain no credentials."""
 TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
@@ -97,7 +97,9 @@ def spawn(
     token = family + secrets.token_hex(16)
     variables = clean_environment(os.environ) | (user.environment() if user else {}) | dict(env)
     with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
-        passed = [theirs.fileno(), *([permits] if permits >= 0 else [])]
+        passed = [theirs.fileno()]
+        if permits >= 0:
+            passed.append(permits)
         numbers = map(str, [passed[0], os.getpid(), *passed[1:]])
         process = subprocess.Popen(
             [python, "-s", "-c", START, str(program), *numbers],
@@ -117,11 +119,12 @@ def spawn(
 
 @contextmanager
 def _connections(user: OsUser | None) -> Iterator[_Connections]:
-    """Open connections; afterwards close the executor's ends, and after an error also the worker's."""
+    """Open connections; afterwards close the executor's ends, and on error also the worker's."""
     (link, theirs), (out_read, out_write), (err_read, err_write) = opened = open_connections()
     try:
-        for number in (out_write, err_write) if user else ():
-            os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
+        if user:
+            for number in (out_write, err_write):
+                os.fchmod(number, 0o622)  # else its programs could not open /dev/stdout
         yield opened
     except BaseException:
         link.close()
@@ -159,7 +162,9 @@ def _open_pipe(opened: ExitStack) -> _Pipe:
 def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that user code may inherit.
 
-    >>> clean_environment({"PATH": "/bin", "LC_ALL": "C", "FLOWCTL_STATE": "postgresql://me:secret@db"})
+    >>> clean_environment(
+    ...     {"PATH": "/bin", "LC_ALL": "C", "FLOWCTL_STATE": "postgresql://me:secret@db"}
+    ... )
     {'PATH': '/bin', 'LC_ALL': 'C'}
     """
     return {k: v for k, v in environ.items() if k in ALLOWED or k.startswith("LC_")}
@@ -181,10 +186,10 @@ def kill_group(pid: int, token: str) -> bool:
 def reap_orphans(executors: Container[int]) -> None:
     """Reap ended processes left by executors: this process is their parent now."""
     with suppress(ChildProcessError):
-        while found := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
-            if found.si_pid in executors:
+        while ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+            if ended.si_pid in executors:
                 return  # its exit status is read elsewhere; the remaining ones can wait
-            os.waitpid(found.si_pid, os.WNOHANG)
+            os.waitpid(ended.si_pid, os.WNOHANG)
 
 
 def find_group(pid: int, token: str) -> set[int]:

@@ -1,7 +1,7 @@
 """The operating-system user that executors run as, if their processor has `run_as`.
 
-The administrator of a host allows users by name (`allowed_users`). The worker must run as root, or have
-the capabilities to change its user and to handle files and processes of others.
+The administrator of a host allows users by name (`allowed_users`). The worker must run as root, or
+have the capabilities to change its user and to handle files and processes of others.
 """
 
 from __future__ import annotations
@@ -24,9 +24,13 @@ from flowctl.system import procfs
 from flowctl.text.formatting import first_of
 
 _CAPABILITIES = {
-    "CAP_CHOWN": 0, "CAP_DAC_OVERRIDE": 1, "CAP_KILL": 5, "CAP_SETGID": 6, "CAP_SETUID": 7,
+    "CAP_CHOWN": 0,
+    "CAP_DAC_OVERRIDE": 1,
+    "CAP_KILL": 5,
+    "CAP_SETGID": 6,
+    "CAP_SETUID": 7,
     "CAP_SYS_PTRACE": 19,
-}  # fmt: skip
+}
 """The necessary capabilities with their numbers."""
 
 
@@ -47,14 +51,19 @@ class OsUser:
         return {"USER": self.name, "LOGNAME": self.name, **home}
 
     def lasting_folder(self, of_agent: str) -> str:
-        """Return the folder that the user has instead of a lasting folder of the agent, which it cannot enter."""
+        """Return the user's replacement for an agent's lasting folder, which it cannot enter."""
         return str(Path(self.home, IN_HOME, Path(of_agent).name))
 
     def may_enter(self, folder: Path) -> bool:
         """Return whether the permissions of a folder let the user enter it."""
-        found = folder.stat()
-        shift = 6 if found.st_uid == self.uid else 3 if found.st_gid in self.groups else 0
-        if self.uid == 0 or found.st_mode >> shift & 1:
+        status = folder.stat()
+        if status.st_uid == self.uid:
+            shift = 6  # the bits of the owner
+        elif status.st_gid in self.groups:
+            shift = 3
+        else:
+            shift = 0
+        if self.uid == 0 or status.st_mode >> shift & 1:
             return True
         with suppress(OSError):  # an access control list may allow it
             return bool(os.getxattr(folder, "system.posix_acl_access"))
@@ -65,7 +74,8 @@ def find_user(name: str, allowed: Sequence[str]) -> OsUser | None:
     """Return the user for `run_as`; None for the user of this process, or if `name` is empty.
 
     Raises:
-        Denied: the host does not allow it or has no such user, or this process may not change its user.
+        Denied: the host does not allow it or has no such user, or this process may not change its
+            user.
     """
     if not name:
         return None
@@ -129,19 +139,18 @@ def share(cache: Path, paths: Iterable[str]) -> None:
     for path in paths:
         if not Path(path).is_relative_to(cache):
             continue
-        room, name = Path(path).relative_to(cache).parts[:2]
-        for folder in (cache, cache / room):
+        subfolder, name = Path(path).relative_to(cache).parts[:2]
+        for folder in (cache, cache / subfolder):
             _allow(folder, 0o011)
-        share_tree(cache / room / name)
+        share_tree(cache / subfolder / name)
 
 
 def share_tree(top: Path) -> None:
     """Let all users read a folder of the cache, if they can reach it."""
     if top.stat().st_mode & 0o001:
         return
-    for folder, _, files in os.walk(
-        top, topdown=False
-    ):  # `top` last: it shows that this is complete
+    # `top` comes last: its permissions show that this is complete.
+    for folder, _, files in os.walk(top, topdown=False):
         for file in files:
             path = Path(folder, file)
             if not path.is_symlink():
@@ -165,8 +174,8 @@ def make_scratch(user: OsUser, token: str) -> Path:
     """
     top = _scratch(token)
     top.mkdir(exist_ok=True)
-    found = top.lstat()
-    if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.geteuid():
+    status = top.lstat()
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
         raise Denied(f"{top} belongs to another user", remedy="remove it")
     top.chmod(0o711)  # only now: it could have been a link
     _hold(top)

@@ -1,7 +1,7 @@
-"""Finds the secrets in the files of variables that code may load itself, such as `.env`, to mask them.
+"""Finds the secrets to mask in files of variables that code may load itself, such as `.env`.
 
-The worker reads these files. Libraries such as pydantic-settings keep their values out of `os.environ`, and
-the values must be known before the import, which may fail with one of them.
+The worker reads these files. Libraries such as pydantic-settings keep their values out of
+`os.environ`, and the values must be known before the import, which may fail with one of them.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def secrets_in_files(folder: str, source: Source) -> list[str]:
 
 
 def _secrets(variables: list[tuple[str, str]]) -> Iterator[str]:
-    """Yield the secrets of a file, but not defaults and names of accounts: ordinary output has these words."""
+    """Yield the secrets of a file, except defaults and account names, which ordinary output has."""
     names = {value for name, value in variables if _OF_ACCOUNT.search(name)}
     for name, value in variables:  # one by one: a name may have several values
         for secret in secret_parts({name: value}):

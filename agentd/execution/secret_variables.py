@@ -28,7 +28,8 @@ _SIGNATURES = ("sig", "signature")
 def secret_parts(variables: Mapping[str, str]) -> Iterator[str]:
     """Yield the values whose names indicate a secret, and the passwords inside all values.
 
-    >>> list(secret_parts({"API_KEY_2": "abcd", "MAX_TOKENS": "1000", "DB": "pg://db?password=efgh"}))
+    >>> variables = {"API_KEY_2": "abcd", "MAX_TOKENS": "1000", "DB": "pg://db?password=efgh"}
+    >>> list(secret_parts(variables))
     ['abcd', 'efgh']
     """
     for name, value in variables.items():

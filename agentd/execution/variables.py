@@ -39,8 +39,9 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
     values = dict[str, str]()
     secrets = list[str]()
     for file in assignment.processor.spec.env_file:
-        values |= (found := _file_values(assignment, file.secret, key_file))
-        secrets += secret_parts(found)
+        file_values = _file_values(assignment, file.secret, key_file)
+        values |= file_values
+        secrets += secret_parts(file_values)
     for variable, value in assignment.processor.spec.env.items():
         if not isinstance(value, SecretReference):
             values[variable] = value

@@ -1,7 +1,7 @@
-"""Gives each network its own checkout, so that no network finds the files that another one has written.
+"""Gives each network its own checkout, so that it never finds files that another one wrote.
 
-The first network that uses some code owns the checkout with the usual name. A link records that, in the data of
-the cluster. Private instances share the cache, so their checkouts have other names.
+The first network that uses some code owns the checkout with the usual name. A link records that, in
+the data of the cluster. Private instances share the cache, so their checkouts have other names.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from flowctl.config.paths import Paths
 
 _FOLDER = "checkout-owners"
 _SHARED = "shared"
-"""Begins the link of a checkout that existed without one: release 0.5.0 has given it to all networks."""
+"""Begins the link of a checkout that existed without one: release 0.5.0 gave it to all networks."""
 _DIGITS = 40
 """The length of the digest with which the name of a checkout begins."""
 
@@ -30,13 +30,14 @@ def checkout_of(
 ) -> Path:
     """Return the folder for a network's checkout of the code whose checkout has the name `usual`.
 
-    A network that may have shared that checkout with its owner gets a copy, with the files that tasks wrote.
+    A network that may have shared that checkout with its owner gets a copy, with the files that
+    tasks wrote.
     """
-    room = paths.cache / "checkouts"
+    checkouts = paths.cache / "checkouts"
     if paths.private_mark.exists():
         usual = _variant(usual, paths.private_mark.read_text())
-    first = room / usual
-    separate = room / _variant(usual, network_id)
+    first = checkouts / usual
+    separate = checkouts / _variant(usual, network_id)
     if not network_id:
         return first
     if separate.exists():
@@ -71,9 +72,11 @@ def _copy_file(source: str, target: str) -> None:
 
 
 def forget_removed(paths: Paths, before: float) -> None:
-    """Delete the links of removed checkouts; one that was made since `before` may belong to a running build."""
+    """Delete the links of removed checkouts; one made since `before` may be a running build's."""
     folder = paths.data / _FOLDER
-    for link in folder.iterdir() if folder.is_dir() else ():
+    if not folder.is_dir():
+        return
+    for link in folder.iterdir():
         with suppress(FileNotFoundError):  # another agent was faster
             is_removed = not (paths.cache / "checkouts" / link.name).exists()
             if is_removed and link.lstat().st_mtime < before:

@@ -1,10 +1,10 @@
 """Which executor uses which GPU of this host, recorded as files.
 
-The agent writes the GPUs that it offers into its folder. Before a worker starts an executor, it writes a
-file for each GPU of it into a folder that all agents of this installation share, and removes them when
-all processes of the executor have ended. After a worker was killed, its agent first ends what is left of
-its executors and then removes their files. So no GPU is used twice, whichever process is killed, and
-after a restart of the agent.
+The agent writes the GPUs that it offers into its folder. Before a worker starts an executor, it
+writes a file for each GPU of it into a folder that all agents of this installation share, and
+removes them when all processes of the executor have ended. After a worker was killed, its agent
+first ends what is left of its executors and then removes their files. So no GPU is used twice,
+whichever process is killed, and after a restart of the agent.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ from flowctl import decoding
 from flowctl.system.files import write_atomically
 from flowctl.system.processes import command_lines
 
-_OFFERED, _LOCK = "gpus.json", "lock"
+_OFFERED = "gpus.json"
+_LOCK = "lock"
 
 
 class Gpu(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,7 +34,7 @@ class Gpu(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     """Its UUID, or its name in the options of the agent."""
     visible: str
-    """What selects it in CUDA_VISIBLE_DEVICES: its index, which more programs accept than a UUID."""
+    """Selects it in CUDA_VISIBLE_DEVICES: its index, which more programs accept than a UUID."""
 
     def is_same(self, other: Gpu) -> bool:
         """Return whether both are one GPU, which one agent may know by its index only."""
@@ -69,7 +70,7 @@ class AssignedGpus:
     """They record the use."""
 
     def variables(self, *, is_contained: bool = False) -> dict[str, str]:
-        """Return the environment variables that restrict an executor to its GPUs; none if it has none."""
+        """Return the environment variables that restrict an executor to its GPUs, if it has any."""
         if not self.gpus:
             return {}
         # A container has only these GPUs, which are counted from 0 in it.
@@ -90,7 +91,9 @@ class AssignedGpus:
 
 
 def offer(folder: Path, gpus: OfferedGpus) -> None:
-    """Record the GPUs that workers of the agent with this folder may assign; those in use stay assigned.
+    """Record the GPUs that workers of the agent with this folder may assign.
+
+    GPUs that are in use stay assigned.
 
     Raises:
         OSError: they cannot be written.
@@ -112,7 +115,7 @@ def read_offer(folder: Path) -> OfferedGpus:
 
 
 def assign(folder: Path, count: int, worker: str) -> AssignedGpus | None:
-    """Assign free GPUs to a new executor of the worker with this token; None while too few are free.
+    """Assign free GPUs to a new executor of the worker with this token; None if too few are free.
 
     Raises:
         OSError: the use cannot be recorded.
@@ -127,15 +130,15 @@ def assign(folder: Path, count: int, worker: str) -> AssignedGpus | None:
         free = tuple(gpu for gpu in offer.gpus if not any(map(gpu.is_same, uses)))[:count]
         if not is_locked or len(free) < count:
             return None
-        found = AssignedGpus(free, tuple(_uses(folder) / quote(gpu.id, safe="") for gpu in free))
+        assigned = AssignedGpus(free, tuple(_uses(folder) / quote(gpu.id, safe="") for gpu in free))
         try:
-            for gpu, file in zip(free, found.files, strict=True):
+            for gpu, file in zip(free, assigned.files, strict=True):
                 use = GpuUse(gpu=gpu, agent=folder.name, worker=worker)
                 write_atomically(file, msgspec.json.encode(use), is_durable=False)
         except OSError:
-            found.release()
+            assigned.release()
             raise
-        return found
+        return assigned
 
 
 def release_worker(folder: Path, worker: str) -> None:
@@ -146,17 +149,17 @@ def release_worker(folder: Path, worker: str) -> None:
 
 
 def release_others(folder: Path, workers: Collection[str]) -> None:
-    """Release the GPUs of workers that have ended; of the agent with this folder, only `workers` run."""
+    """Release the GPUs of ended workers; of the agent with this folder, only `workers` run."""
     for file, use in _in_use(folder):
-        is_mine = use.agent == folder.name
-        runs = use.worker in workers if is_mine else _is_alive(use.worker)
+        is_of_this_agent = use.agent == folder.name
+        runs = use.worker in workers if is_of_this_agent else _is_alive(use.worker)
         if not runs:
             file.unlink(missing_ok=True)
 
 
 def _is_alive(token: str) -> bool:
     """Return whether a worker with this token, or a process that its executors started, is left."""
-    return any(token in words or is_marked(pid, token) for pid, words in command_lines())
+    return any(token in arguments or is_marked(pid, token) for pid, arguments in command_lines())
 
 
 def _in_use(folder: Path) -> Iterator[tuple[Path, GpuUse]]:
@@ -171,7 +174,7 @@ def _uses(folder: Path) -> Path:
 
 @contextmanager
 def _try_lock(folder: Path) -> Iterator[bool]:
-    """Exclude other workers for a `with` block; false if one is in it, as a worker must not wait."""
+    """Exclude other workers for a `with` block; false if one holds the lock, as none may wait."""
     number = os.open(_uses(folder) / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         try:

@@ -43,7 +43,7 @@ class GpuDetection(threading.Thread):
     def __init__(self, report: Callable[[tuple[Gpu, ...]], None]) -> None:
         super().__init__(name="gpus", daemon=True)
         self._report = report
-        self._found: tuple[Gpu, ...] | None = None
+        self._gpus: tuple[Gpu, ...] | None = None
         self._error = ""
         self._stopping = threading.Event()
 
@@ -70,10 +70,10 @@ class GpuDetection(threading.Thread):
             self._error = str(error)
         return True
 
-    def _set(self, found: tuple[Gpu, ...]) -> None:
-        if found != self._found:
-            self._found = found
-            self._report(found)
+    def _set(self, gpus: tuple[Gpu, ...]) -> None:
+        if gpus != self._gpus:
+            self._gpus = gpus
+            self._report(gpus)
 
 
 def _command() -> tuple[str, ...]:
@@ -124,10 +124,9 @@ class _AmdGpu(Struct):
 def _read_amd(text: str) -> tuple[Gpu, ...]:
     """Return the GPUs in the order of their indexes; warnings may precede the JSON."""
     try:
-        found = decoding.decode(text[text.find("[\n") :].encode(), list[_AmdGpu])
+        gpus = decoding.decode(text[text.find("[\n") :].encode(), list[_AmdGpu])
     except MsgspecError as error:
         raise ValueError(f"unexpected output of {AMD[0]}: {error}") from error
     return tuple(
-        Gpu(id=gpu.bdf, visible=str(gpu.hip_id))
-        for gpu in sorted(found, key=lambda gpu: gpu.hip_id)
+        Gpu(id=gpu.bdf, visible=str(gpu.hip_id)) for gpu in sorted(gpus, key=lambda gpu: gpu.hip_id)
     )

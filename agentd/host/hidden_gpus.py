@@ -37,13 +37,13 @@ def _without_gpus(processor: Processor) -> Processor:
 
 
 def _are_reserved(control: Control, identity: Identity) -> bool:
-    """Return whether a deployment on this agent reserves GPUs, even if these are not detected yet."""
+    """Return whether a deployment on this agent reserves GPUs, even if none is detected yet."""
     offer = read_offer(Path(identity.status).parent)
     if not offer.gpus and not offer.is_detecting:
         return False
     fleet = control.store.fleet
     needs = fleet.reservations()
-    return any(item.gpu for item in needs.values()) and any(
-        needs.get((item.network, item.processor), NOTHING).gpu
-        for item in fleet.deployments(agent=identity.agent)
+    return any(reservation.gpu for reservation in needs.values()) and any(
+        needs.get((deployment.network, deployment.processor), NOTHING).gpu
+        for deployment in fleet.deployments(agent=identity.agent)
     )

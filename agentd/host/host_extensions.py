@@ -1,4 +1,4 @@
-"""The facts and health checks of this host, from installed packages: each has a thread and a process."""
+"""This host's facts and health checks from installed packages, each with a thread and a process."""
 
 from __future__ import annotations
 
@@ -21,12 +21,14 @@ from flowctl.system.files import write_atomically
 _log = logging.getLogger(__name__)
 INTERVALS = {CHECK.name: 5.0, FACTS.name: 30.0}
 """Seconds between calls."""
-TO_FAIL, TO_RECOVER = 3, 6
-"""Results in a row that make a host unhealthy, and healthy again."""
+TO_FAIL = 3
+"""Results in a row that make a host unhealthy."""
+TO_RECOVER = 6
+"""Results in a row that make it healthy again."""
 
 
 class HostExtensions:
-    """The results of all extensions. They are kept in `file`: a restart must neither move work nor attract it."""
+    """The results of all extensions, kept in `file`: a restart must not move or attract work."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -91,7 +93,7 @@ class HostExtensions:
 def with_result(
     state: HostExtension, result: dict[str, str] | str, streak: int
 ) -> tuple[HostExtension, int]:
-    """Return the state after a result, and how many results in a row contradict the verdict of a check."""
+    """Return the state after a result, and how many results in a row contradict its verdict."""
     if isinstance(result, dict):
         return replace(state, facts=result), 0
     is_contrary = not state.is_pending and bool(result) != bool(state.reason)
@@ -102,4 +104,6 @@ def with_result(
 
 def with_facts(labels: dict[str, str], extensions: Iterable[HostExtension]) -> dict[str, str]:
     """Return the labels of an agent, and the facts whose names are not among them."""
-    return {key: value for found in extensions for key, value in found.facts.items()} | labels
+    return {
+        key: value for extension in extensions for key, value in extension.facts.items()
+    } | labels

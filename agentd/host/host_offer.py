@@ -1,4 +1,4 @@
-"""The slots, memory and GPUs that this agent offers: as configured, by default all that this process may use."""
+"""The slots, memory and GPUs that this agent offers: as configured, or all that it may use."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class HostOffer:
     """The memory and the GPUs that processors can reserve on this host."""
 
     def __init__(self, folder: Path, *, memory: int | None, gpus: tuple[Gpu, ...] | None) -> None:
-        """Offer `memory` and `gpus`, or detect those that are None; `folder` is that of the agent."""
+        """Offer `memory` and `gpus`, or detect those that are None; `folder` is the agent's."""
         self._folder = folder
         self._memory = memory
         self._usable = 0
@@ -88,7 +88,7 @@ def parse_gpus(text: str) -> tuple[Gpu, ...]:
     >>> parse_gpus("0, GPU-8f6e"), parse_gpus("none")
     ((Gpu(id='0', visible='0'), Gpu(id='GPU-8f6e', visible='GPU-8f6e')), ())
     """
-    words = [] if text.strip() == NO_GPUS else [word.strip() for word in text.split(",")]
-    if not all(words) or len(set(words)) < len(words):
+    names = [] if text.strip() == NO_GPUS else [name.strip() for name in text.split(",")]
+    if not all(names) or len(set(names)) < len(names):
         raise ArgumentTypeError(f'invalid list "{text}", write indexes such as 0,1 or {NO_GPUS}')
-    return tuple(Gpu(id=word, visible=word) for word in words)
+    return tuple(Gpu(id=name, visible=name) for name in names)

@@ -1,7 +1,8 @@
 """The folder that the tasks of a network have on this host for their own files. Nothing removes it.
 
-It is named by the ID of the network, so that paths which tasks have stored stay valid after a rename.
-A link with the name of the network leads to it, for users, and for a network that is created again.
+It is named by the ID of the network, so that paths which tasks have stored stay valid after a
+rename. A link with the name of the network leads to it, for users, and for a network that is
+created again.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ def prepare(control: Control, network: str) -> str:
 
     Raises:
         OSError: it cannot be created.
-        StateUnavailable: the database does not answer, and this host has no folder for the network yet.
+        StateUnavailable: the database does not answer, and this host has no folder for the network
+            yet.
     """
     top = control.settings.paths.data / FOLDER
     link = top / _NAMES / network
@@ -46,7 +48,7 @@ def prepare(control: Control, network: str) -> str:
 
 
 def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
-    """Return the networks whose folder is not empty, or whose folder in the home of one of these users."""
+    """Return the networks with files in their folder, here or in the home of one of `users`."""
     tops = [data / FOLDER]
     for user in users:
         with suppress(KeyError):

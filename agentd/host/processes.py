@@ -44,19 +44,19 @@ def identify(pid: int) -> Identity | None:
 
 def has_token(pid: int, token: str) -> bool | None:
     """Return whether the process has this token among its arguments; None if that is unknown."""
-    words = arguments(pid)
-    return token in words if words else None
+    command_line = arguments(pid)
+    return token in command_line if command_line else None
 
 
 def kill_family(token: str) -> int:
-    """Kill all processes left by the executors of the worker with this token; return their number."""
+    """Kill all processes left by the executors of the worker with this token; return how many."""
     killed: set[int] = set()
     for _ in range(ROUNDS):
-        found = [pid for pid in psutil.pids() if is_marked(pid, token)]
-        killed.update(found)
-        for pid in found:
+        marked = [pid for pid in psutil.pids() if is_marked(pid, token)]
+        killed.update(marked)
+        for pid in marked:
             _kill_if(pid, token)
-        if not found:
+        if not marked:
             break
     return len(killed)
 
@@ -64,7 +64,8 @@ def kill_family(token: str) -> int:
 def has_lost_tmp(token: str) -> bool:
     """Return whether the temporary folder of a worker's executors was removed.
 
-    systemd removes the one of a unit with PrivateTmp= when the unit stops, but workers keep running.
+    systemd removes the one of a unit with PrivateTmp= when the unit stops, but workers keep
+    running.
     """
     for pid in psutil.pids():
         if is_marked(pid, token) and (mounts := list(procfs.mounts(procfs.folder_of(pid)))):
@@ -87,8 +88,8 @@ def _kill_if(pid: int, token: str) -> None:
 
 def scan(folder: Path) -> Iterator[tuple[int, Path]]:
     """Yield pid and assignment file of all processes whose last argument is a file in `folder`."""
-    for pid, words in command_lines():
-        if words and (path := Path(words[-1])).parent == folder:
+    for pid, command_line in command_lines():
+        if command_line and (path := Path(command_line[-1])).parent == folder:
             yield pid, path
 
 

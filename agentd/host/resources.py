@@ -23,7 +23,7 @@ CORES = psutil.cpu_count() or 1
 
 
 def usable_memory() -> int:
-    """Return the bytes of memory that this process may use, in a container fewer than the host has."""
+    """Return the bytes of memory that this process may use; a container may limit them."""
     total = psutil.virtual_memory().total
     limit = memory_limit()
     return total if limit is None else min(total, limit)
@@ -74,8 +74,9 @@ class UsageMeter:
     ) -> tuple[float, int]:
         """Return CPU percent (100 is one core) since the last call, and resident bytes, summed.
 
-        The first process is the worker. The CPU time of the others includes that of their descendants,
-        and counts once they are not `starting`: imports are no reason to add executors.
+        The first process is the worker. The CPU time of the others includes that of their
+        descendants, and counts once they are not `starting`: imports are no reason to add
+        executors.
         """
         now = self._clock.monotonic()
         seconds = dict[int, float]()

@@ -12,11 +12,11 @@ from agentd.provisioning.codefiles import CodeFiles
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 
 _METADATA = ("*.dist-info/RECORD", "*.dist-info/METADATA")
-"""Files that change with each other release or build of an installed package; the first that it has."""
+"""Files that change with each release or build of an installed package; the first found counts."""
 
 
 def source_of(spec: ProcessorSpec) -> Source:
-    """Return the source of a processor, which also watches the packages of the interpreter that it names."""
+    """Return a processor's source, which also watches the packages of the interpreter it names."""
     if not spec.interpreter:
         return spec.source
     packages = Path(spec.interpreter).parent.parent.glob("lib/python3*/site-packages")
@@ -25,10 +25,10 @@ def source_of(spec: ProcessorSpec) -> Source:
 
 def read(source: Source) -> CodeFiles | None:
     """Return the present files of a source, or None if its code cannot change."""
-    own = codefiles.read(source)
-    if own is None:
+    code = codefiles.read(source)
+    if code is None:
         return None
-    files = dict(own.files)
+    files = dict(code.files)
     for name in source.watch:
         watched = codefiles.read(_as_source(Path(source.path, name)))
         files |= watched.files if watched else {}
@@ -36,7 +36,7 @@ def read(source: Source) -> CodeFiles | None:
 
 
 def _as_source(place: Path) -> Source:
-    """Return a source with the files that stand for a file or folder; a command may name any file."""
+    """Return a source with the files representing a file or folder; a command may name any file."""
     if not os.path.isdir(place):  # noqa: PTH112 - also if it may not be entered
         return Source(kind=SourceKind.COMMAND, command=(str(place),))
     packages = {file.parent: file for name in reversed(_METADATA) for file in place.glob(name)}

@@ -1,7 +1,7 @@
 """Finds the files that tasks have written into the checkouts of projects and repositories.
 
-Each checkout has a manifest of the files that it had before any task ran in it. A checkout with other
-files holds data that exists nowhere else, so it is reported and not pruned.
+Each checkout has a manifest of the files that it had before any task ran in it. A checkout with
+other files holds data that exists nowhere else, so it is reported and not pruned.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class _Manifest(msgspec.Struct):
     network: str = ""
     """The network that used the checkout last."""
     is_known: bool = True
-    """False for a repository that an earlier release has checked out: its original files are unknown."""
+    """False for a repository checked out by an earlier release: its original files are unknown."""
 
 
 class Search(NamedTuple):
@@ -79,14 +79,14 @@ def record_new(cache: Path, name: str) -> None:
 def record_use(
     cache: Path, name: str, network: str, digests: Callable[[], Mapping[str, str]] | None
 ) -> None:
-    """Record who uses a checkout; `digests` returns its original files, for one of an earlier release."""
+    """Record who uses a checkout; `digests` returns its original files if it has no manifest."""
     with _writing:
         manifest = _read(cache, name)
         if manifest is None and digests:
             known = digests()
-            found = _originals(cache / "checkouts" / name)
+            present = _originals(cache / "checkouts" / name)
             manifest = _Manifest(
-                {path: file for path, file in found.items() if known.get(path) == file.digest}
+                {path: file for path, file in present.items() if known.get(path) == file.digest}
             )
         manifest = manifest or _Manifest({}, is_known=False)
         if manifest.network != network:
@@ -112,7 +112,7 @@ def record_build_output(cache: Path, name: str, since: float) -> None:
 
 
 def may_hold_data(cache: Path, name: str) -> bool:
-    """Return whether a checkout has to be kept; without a manifest, only code counts as original."""
+    """Return whether a checkout must be kept; without a manifest, only code counts as original."""
     manifest = _read(cache, name)
     folder = cache / "checkouts" / name
     if manifest is not None and manifest.is_known:
@@ -131,13 +131,13 @@ def forget_removed(cache: Path) -> None:
 
 
 def find(cache: Path, network: str = "") -> tuple[WrittenCopy, ...]:
-    """Return the checkouts of a network, or of all, into which tasks have written; the latest first."""
+    """Return the checkouts of a network, or of all, that tasks wrote into; the latest first."""
     return search(cache, network).written
 
 
 def search(cache: Path, network: str = "") -> Search:
     """Compare the checkouts of a network, or of all, with their manifests."""
-    found: list[tuple[float, WrittenCopy]] = []
+    dated_copies: list[tuple[float, WrittenCopy]] = []
     manifests = {
         name: manifest
         for name in checkout_names(cache)
@@ -150,12 +150,12 @@ def search(cache: Path, network: str = "") -> Search:
             copy = WrittenCopy(
                 network=manifest.network, folder=str(folder), count=len(files), files=names
             )
-            found.append((max(status.st_mtime for status in files.values()), copy))
-    found.sort(key=lambda item: item[0], reverse=True)
+            dated_copies.append((max(status.st_mtime for status in files.values()), copy))
+    dated_copies.sort(key=lambda dated: dated[0], reverse=True)
     unchanged = {manifest.network for manifest in manifests.values()}
     unchanged -= {manifest.network for manifest in manifests.values() if not manifest.is_known}
-    unchanged -= {copy.network for _, copy in found}
-    return Search(tuple(copy for _, copy in found[:_MOST_COPIES]), tuple(sorted(unchanged)))
+    unchanged -= {copy.network for _, copy in dated_copies}
+    return Search(tuple(copy for _, copy in dated_copies[:_MOST_COPIES]), tuple(sorted(unchanged)))
 
 
 class WrittenCopies:
@@ -164,7 +164,7 @@ class WrittenCopies:
     def __init__(self, cache: Path, clock: Clock) -> None:
         self._cache = cache
         self._clock = clock
-        self._found = NOT_SEARCHED
+        self._latest = NOT_SEARCHED
         self._due = 0.0
 
     def current(self) -> Search:
@@ -172,12 +172,12 @@ class WrittenCopies:
         if self._clock.monotonic() >= self._due and (self._cache / "manifests").exists():
             self._due = float("inf")
             threading.Thread(target=self._search, name="copies", daemon=True).start()
-        return self._found
+        return self._latest
 
     def _search(self) -> None:
         started = self._clock.monotonic()
         try:
-            self._found = search(self._cache)
+            self._latest = search(self._cache)
         finally:
             now = self._clock.monotonic()
             self._due = now + max(INTERVAL, _PAUSE_FACTOR * (now - started))
@@ -209,7 +209,7 @@ def _original(file: Path, status: os.stat_result) -> _Original:
 
 
 def _files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield the regular files below a folder by relative path, without what Python itself writes."""
+    """Yield the regular files below a folder by relative path, except those that Python writes."""
     start = len(str(top)) + 1
     for folder, below, names in os.walk(top):
         below[:] = [name for name in below if not name.endswith(("__pycache__", ".egg-info"))]

@@ -28,8 +28,8 @@ def main(arguments: list[str]) -> int:
     try:
         order = read(file.read_bytes(), LocalRunOrder)
         show_log_records()
-        for own in ("agentd", "call", "flowctl"):
-            logging.getLogger(own).setLevel(logging.WARNING)
+        for logger_name in ("agentd", "call", "flowctl"):
+            logging.getLogger(logger_name).setLevel(logging.WARNING)
         if not order.capture:
             _show_output()
         with open_local(load()) as local:
@@ -46,13 +46,13 @@ def _run(local: LocalControl, order: LocalRunOrder, file: Path) -> Ending:
     runners = list(load_runners(local.control, order))
     if order.capture:
         file.write_bytes(b"")  # the code is loaded: the time limit begins
-    line = LocalQueue(local, runners, order)
+    local_queue = LocalQueue(local, runners, order)
     try:
-        line.run()
+        local_queue.run()
     finally:
         for runner in runners:
             runner.stop()
-    return line.ending()
+    return local_queue.ending()
 
 
 def _compare(local: LocalControl, order: LocalRunOrder, _file: Path) -> Ending:
@@ -63,7 +63,10 @@ def _compare(local: LocalControl, order: LocalRunOrder, _file: Path) -> Ending:
 
 
 def _show_output() -> None:
-    """Show what code in containers prints, which arrives as log records; other code uses the terminal."""
+    """Show what code in containers prints, which arrives as log records.
+
+    Other code uses the terminal.
+    """
     printed = logging.getLogger("call")
     printed.addHandler(logging.StreamHandler(sys.stdout))
     printed.setLevel(logging.INFO)

@@ -1,7 +1,7 @@
 """Runs recorded inputs with the new and the applied code of a processor, and writes what differs.
 
-Both versions take turns, so that they are timed under the same conditions. If their outputs differ, one of them
-runs again in a third executor, which shows the fields that differ anyway.
+Both versions take turns, so that they are timed under the same conditions. If their outputs differ,
+one of them runs again in a third executor, which shows the fields that differ anyway.
 """
 
 from __future__ import annotations
@@ -48,8 +48,9 @@ from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.system.polling import poll
 from flowctl.text.formatting import duration
 
-_LEAST_LIMIT, _SLOWER = 10.0, 10
-"""A call hangs if it takes so many seconds, and so many times as long as it did before."""
+_LEAST_LIMIT = 10.0
+_SLOWER = 10
+"""A call hangs if it takes `_LEAST_LIMIT` seconds, and so many times as long as it did before."""
 _MOST_TIMEOUTS = 3
 _CLOCK_TICK = 1.05
 """Seconds after which a time of day in a result has changed."""
@@ -63,25 +64,27 @@ Write = Callable[[CallFinding | SocketNote], None]
 def compare(local: LocalControl, order: LocalRunOrder) -> None:
     """Carry out the comparison of an order; `local` is the home with the new code."""
     assert order.comparison is not None
-    own = order.comparison
+    comparison = order.comparison
     with ExitStack() as stack:
-        findings = stack.enter_context(Path(own.findings).open("ab", buffering=0))
+        findings = stack.enter_context(Path(comparison.findings).open("ab", buffering=0))
 
         def write(finding: CallFinding | SocketNote) -> None:
             findings.write(msgspec.json.encode(finding) + b"\n")
 
         @cache
         def start(is_new: bool, is_second: bool) -> SingleCalls:
-            home = local if is_new else stack.enter_context(open_local(load(own.applied_home)))
+            home = (
+                local if is_new else stack.enter_context(open_local(load(comparison.applied_home)))
+            )
             # Sets have the same order in both versions; records had any, so the new code gets two.
             variables = {"PYTHONHASHSEED": str(1 + (is_new and is_second))}
-            version = SingleCalls(home, order, own.processor, variables)
+            version = SingleCalls(home, order, comparison.processor, variables)
             stack.callback(version.runner.stop)
             return version
 
         broken = _load_error(start, True)
-        unavailable = _load_error(start, False) if own.applied_home else ""
-        for sample in own.samples:
+        unavailable = _load_error(start, False) if comparison.applied_home else ""
+        for sample in comparison.samples:
             write(SocketNote(socket=sample.socket, broken=broken, unavailable=unavailable))
             if not broken:
                 sample = replace(sample, runs_applied=sample.runs_applied and not unavailable)
@@ -145,22 +148,25 @@ class _SocketRun:
             self._repeat(0)
         except FlowError as error:
             stopped = shortened(error.message, _DETAIL)
-        for item in self._differing:  # without a second run
-            self._write_changes(item, None)
+        for differing in self._differing:  # without a second run
+            self._write_changes(differing, None)
         return stopped
 
     def _limit(self, end: float, seconds: float) -> str:
+        """Return which limit was reached, or an empty text."""
         if self._timeouts >= _MOST_TIMEOUTS:
             return "too many other calls timed out"
         if self._stored > MAX_BYTES:
             return f"stopped after {MAX_BYTES >> 30} GiB of large results"
-        return f"the time limit of {duration(seconds)} is over" * (self._clock.monotonic() > end)
+        if self._clock.monotonic() > end:
+            return f"the time limit of {duration(seconds)} is over"
+        return ""
 
     def _groups(self) -> Iterator[list[ComparedCall]]:
         batch = self._new.sockets[self._sample.socket].spec.batch
         with Path(self._sample.file).open("rb") as lines:
-            while some := list(islice(lines, batch.size if batch else 1)):
-                yield [decoding.decode(line, ComparedCall) for line in some]
+            while group := list(islice(lines, batch.size if batch else 1)):
+                yield [decoding.decode(line, ComparedCall) for line in group]
 
     def _call(self, version: SingleCalls, calls: Sequence[ComparedCall]) -> list[CallEnd]:
         usual = sum(max(call.duration, self._slowest) for call in calls)
@@ -171,13 +177,15 @@ class _SocketRun:
 
     def _compare(self, calls: Sequence[ComparedCall], *, is_new_first: bool) -> None:
         self._group = calls
-        news = self._call(self._new, calls) if is_new_first else []
-        olds = self._call(self._old, calls) if self._old else []
-        self._slowest = max([self._slowest, *(old.duration for old in olds if not old.failure)])
-        news = news or self._call(self._new, calls)
+        new_outcomes = self._call(self._new, calls) if is_new_first else []
+        old_outcomes = self._call(self._old, calls) if self._old else []
+        self._slowest = max(
+            [self._slowest, *(old.duration for old in old_outcomes if not old.failure)]
+        )
+        new_outcomes = new_outcomes or self._call(self._new, calls)
         self._due = self._clock.monotonic() + _CLOCK_TICK
-        for number, (call, new) in enumerate(zip(calls, news, strict=True)):
-            self._judge(call, olds[number] if olds else None, new)
+        for number, (call, new) in enumerate(zip(calls, new_outcomes, strict=True)):
+            self._judge(call, old_outcomes[number] if old_outcomes else None, new)
 
     def _judge(self, call: ComparedCall, old: CallEnd | None, new: CallEnd) -> None:
         passed = old if old and not old.failure else None
@@ -235,7 +243,7 @@ class _SocketRun:
             self._write(finding)
 
     def _repeat(self, most: int) -> None:
-        """Run the calls that differ again, until the outputs of the others have at most so many bytes."""
+        """Run the differing calls again, until the waiting outputs have at most `most` bytes."""
         for _ in poll(_CLOCK_TICK / 10):
             self._repeat_due()
             if self._waiting_bytes <= most:
@@ -244,20 +252,20 @@ class _SocketRun:
     def _repeat_due(self) -> None:
         again: dict[str, tuple[SingleCalls, CallEnd]] = {}
         while self._differing and self._differing[0].due <= self._clock.monotonic():
-            item = self._differing[0]
-            version = self._start(not item.finding.is_beside, True)
-            if again.get(item.finding.call, [None])[0] is not version:
-                outcomes = zip(item.group, self._call(version, item.group), strict=True)
+            differing = self._differing[0]
+            version = self._start(not differing.finding.is_beside, True)
+            if again.get(differing.finding.call, [None])[0] is not version:
+                outcomes = zip(differing.group, self._call(version, differing.group), strict=True)
                 again = {call.message.id: (version, outcome) for call, outcome in outcomes}
-            outcome = again[item.finding.call][1]
-            self._write_changes(item, None if outcome.failure else version.outputs(outcome))
+            outcome = again[differing.finding.call][1]
+            self._write_changes(differing, None if outcome.failure else version.outputs(outcome))
             self._waiting_bytes -= self._differing.popleft().size
 
-    def _write_changes(self, item: _Differing, again: Outputs | None) -> None:
-        first = item.before if item.finding.is_beside else item.after
+    def _write_changes(self, differing: _Differing, again: Outputs | None) -> None:
+        first = differing.before if differing.finding.is_beside else differing.after
         noise = differences(first, {name: again[name] for name in first}) if again else iter(())
-        found = changes(item.before, item.after, noise, self._hide)
-        self._write(replace(item.finding, effect=Effect.DIFFERENT, changes=found))
+        field_changes = changes(differing.before, differing.after, noise, self._hide)
+        self._write(replace(differing.finding, effect=Effect.DIFFERENT, changes=field_changes))
 
     def _hide(self, text: str) -> str:
         text = self._new.mask.hide_whole(text)

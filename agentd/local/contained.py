@@ -1,4 +1,7 @@
-"""Runs the calls of a processor in its container or with another interpreter, as a worker with one executor does."""
+"""Runs the calls of a processor in its container or with another interpreter.
+
+It acts like a worker with one executor.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ _PAUSE = 0.5
 
 
 class ContainedCode:
-    """The code of one processor in a separate process; it is replaced after a crash or a timeout."""
+    """The code of one processor in a separate process, replaced after a crash or a timeout."""
 
     def __init__(
         self, assignment: Assignment, identity: Identity, clock: Clock, load_limit: float = inf
@@ -116,7 +119,10 @@ def _refuse(request: CallRequest) -> None:
 
 
 def _for_local_run(assignment: Assignment) -> Assignment:
-    """Return an assignment for one call at a time that reserves nothing: no agent assigns the GPUs of this machine."""
+    """Return an assignment for one call at a time that reserves nothing.
+
+    No agent assigns the GPUs of this machine.
+    """
     spec = structs.replace(assignment.processor.spec, calls_per_executor=1)
     if spec.resources.gpu:
         env = {"NVIDIA_VISIBLE_DEVICES": "all", **spec.env}

@@ -1,4 +1,4 @@
-"""The choices that a cluster leaves to chance: which message is next, and which outcomes are recorded first."""
+"""The choices that a cluster leaves to chance: the next message, the outcomes recorded first."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class DeliveryOrder:
         return min(first, key=first.__getitem__)
 
     def is_interrupted(self) -> bool:
-        """Return whether held calls, batches and commits get their turn although messages are queued."""
+        """Return whether held calls, batches and commits get a turn while messages are queued."""
         return False
 
     def recorded_first(self, ended: Sequence[Commit]) -> list[Commit]:
@@ -30,7 +30,7 @@ class DeliveryOrder:
 
 
 class DrawnOrder(DeliveryOrder):
-    """Draws an order that a cluster could have. `repeats` is the share of messages that arrive twice."""
+    """Draws an order that a cluster could have; `repeats` is the share of duplicate messages."""
 
     def __init__(self, seed: int, repeats: float = 0.1) -> None:
         self._random = Random(seed)
@@ -39,11 +39,13 @@ class DrawnOrder(DeliveryOrder):
         self._speeds: dict[str, float] = {}
 
     def next_queue(self, first: Mapping[str, Queued], consumers: Mapping[str, str]) -> str:
-        """Draw among the queues with the highest priority of each processor; some queues are always slow."""
+        """Draw among each processor's queues of the highest priority; some are always slow."""
         ranks: dict[str, int] = {}
-        for queue, item in first.items():
-            ranks[consumers[queue]] = min(item.rank, ranks.get(consumers[queue], item.rank))
-        queues = sorted(name for name, item in first.items() if item.rank == ranks[consumers[name]])
+        for queue, queued in first.items():
+            ranks[consumers[queue]] = min(queued.rank, ranks.get(consumers[queue], queued.rank))
+        queues = sorted(
+            name for name, queued in first.items() if queued.rank == ranks[consumers[name]]
+        )
         for queue in queues:
             if queue not in self._speeds:
                 self._speeds[queue] = self._random.choice((1.0, 10.0, 100.0))
@@ -54,7 +56,7 @@ class DrawnOrder(DeliveryOrder):
         return self._random.random() < self._interruptions
 
     def recorded_first(self, ended: Sequence[Commit]) -> list[Commit]:
-        """Draw some outcomes; those of a processor that runs one call at a time keep their order."""
+        """Draw some outcomes; those of a processor that runs one call at a time stay in order."""
         chosen: list[Commit] = []
         running: set[str] = set()
         for commit in ended:

@@ -1,7 +1,8 @@
 """The event loop of the flows in a test process.
 
-The modules of the test outlive each flow, and so do their clients with connections and background tasks.
-These are bound to a loop, so all processors of all flows use the same one until the process ends.
+The modules of the test outlive each flow, and so do their clients with connections and background
+tasks. These are bound to a loop, so all processors of all flows use the same one until the process
+ends.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ class LastingLoop(EventLoop):
         return has_ended
 
     def end_replaced_tasks(self) -> None:
-        """After the `on_start` hooks: cancel the tasks of earlier flows that these have replaced."""
+        """After the `on_start` hooks: cancel the tasks of earlier flows that these replaced."""
         if self._own_tasks():
             self._end_unreferenced(self._running(_survivors), hidden=[])
 
@@ -83,7 +84,10 @@ class LastingLoop(EventLoop):
         return {task for task in self._running(_parents) if _lineage(task)[-1] in self._calls}
 
     def _end_unreferenced(self, tasks: set[Any], hidden: list[Any]) -> None:
-        """Cancel these tasks and their descendants, except what a module refers to and its descendants."""
+        """Cancel these tasks and their descendants.
+
+        Tasks that a module refers to are kept, with their descendants.
+        """
         if not tasks:
             return
         kept = background_tasks([sys.modules], hidden)
@@ -103,10 +107,10 @@ class LastingLoop(EventLoop):
 
 def _lineage(task: Any) -> list[Any]:
     """Return a task, the one that started it, and so on."""
-    found = [task]
-    while parent := _parents.get(found[-1]):
-        found.append(parent)
-    return found
+    lineage = [task]
+    while parent := _parents.get(lineage[-1]):
+        lineage.append(parent)
+    return lineage
 
 
 @atexit.register

@@ -25,7 +25,10 @@ class LocalControl(NamedTuple):
 
 @contextmanager
 def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[LocalControl]:
-    """Open the database of a private home for a `with` block; see `SimulatedClock` for `follows_system`."""
+    """Open the database of a private home for a `with` block.
+
+    See `SimulatedClock` for `follows_system`.
+    """
     stop_deferring()  # the folders of processors will come first in `sys.path`
     clock = SimulatedClock(follows_system=follows_system)
     broker = MemoryBroker(clock)

@@ -1,4 +1,4 @@
-"""The workers of a local run: they take turns in one thread, and the clock skips the time in which none has work."""
+"""The workers of a local run: they take turns in one thread, and the clock skips idle time."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _WORKER = "local"
 
 
 class LocalQueue:
-    """Processes messages one after the other until none is left; the `Executors` of its admissions."""
+    """Processes messages in turn until none is left; the `Executors` of its admissions."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class LocalQueue:
         """The calls between their delivery and their commit."""
         self._ended: list[Commit] = []
         self._batches: dict[str, OpenBatch] = {}
-        """By the queue of their socket; they start when they are full, or no other message is due."""
+        """By the queue of their socket; they start when full, or when no other message is due."""
         self._cancellations = Cancellations()
         self._cancellation = 0
         """The position of the last cancellation that was read."""
@@ -105,13 +105,16 @@ class LocalQueue:
 
     @property
     def next_due(self) -> float:
-        """The skipped seconds at which something other than a schedule is due after `run`; else infinity."""
+        """The skipped seconds at which something is next due after `run`, or infinity.
+
+        Schedules do not count.
+        """
         if self._has_messages():
             return self._clock.skipped
         return self._clock.skipped + min(self.scheduler.due_in, self._held_due_in)
 
     def run(self, until: float = inf) -> None:
-        """Run everything that is due until the clock has skipped so many seconds, within the limits.
+        """Run all that is due until the clock has skipped so many seconds, within the limits.
 
         Schedules fire only if there is such an end.
         """
@@ -171,7 +174,7 @@ class LocalQueue:
         return first
 
     def _work(self) -> bool:
-        """Deliver some messages and record some outcomes; return False if there was nothing to do."""
+        """Deliver some messages and record some outcomes; return False if there was no work."""
         if self.is_paused:
             self._held_due_in = inf
             if self._ended:
@@ -203,12 +206,12 @@ class LocalQueue:
             return False
         queue = self._delivery.next_queue(first, self._consumers)
         outgoing = Outgoing(queue=QueueName(queue), message=self._broker.take(queue))
-        found = self._runners[queue].triage.sort([local_delivery(outgoing)], self._active)
-        self._admit(queue, list(found.calls.values()))
+        triaged = self._runners[queue].triage.sort([local_delivery(outgoing)], self._active)
+        self._admit(queue, list(triaged.calls.values()))
         return True
 
     def _take_held(self) -> bool:
-        """Admit the next held call of each socket, or the next batch; return False if none is due."""
+        """Admit the next held call or batch of each socket; return False if none is due."""
         partitions = self._control.store.traffic.partitions
         sockets = self._partitioned
         if not sockets:
@@ -233,7 +236,7 @@ class LocalQueue:
             calls = self._carry_out(admission.admit(calls, self._rate_time))
 
     def _carry_out(self, decisions: Decisions) -> list[ActiveCall]:
-        """Do what the committer of a worker does; return the calls that continue their admission."""
+        """Do what a worker's committer does; return the calls that continue their admission."""
         record_tags(self._control, decisions.tags)
         record_keyed_tags(self._control, (call for call, _ in decisions.holds))
         self._ended += unrun_commits(decisions.skipped, decisions.refused, self._clock.now())
@@ -290,7 +293,7 @@ class LocalQueue:
         self._release(calls)
 
     def _release(self, calls: Sequence[ActiveCall]) -> None:
-        """Forget calls whose messages a worker would now acknowledge; an acknowledgement can be lost."""
+        """Forget calls whose messages a worker would now acknowledge, which can be lost."""
         self._duplicates.release(call.message.id for call in calls)
         for call in calls:
             del self._active[key_of(call.message)]
@@ -336,7 +339,7 @@ class LocalQueue:
     def _run(self, call: ActiveCall) -> CallEnd:
         if self._order.capture:  # the function may end this process
             now = self._clock.now()
-            records = [own.running_record(now) for own in call.members or [call]]
+            records = [member.running_record(now) for member in call.members or [call]]
             self._control.store.traffic.recorder.begin(records)
         return self._runners[call.route.queue].run(call)
 
@@ -362,7 +365,7 @@ class LocalQueue:
         self._publish_committed(outgoing)
 
     def _commit_stream(self, commit: Commit) -> None:
-        """Pass on the values of a stream, also of one that failed; no other call could run before its end."""
+        """Pass on the values of a stream, even a failed one; no other call ran before its end."""
         assignment = self._runners[commit.item.route.queue].assignment
         self._publish_committed(commit_values(self._control, assignment, [commit.item]).outgoing)
         end_stream(self._control, assignment, commit)

@@ -1,4 +1,4 @@
-"""The queues of a local run: the part of `Broker` that senders, the scheduler and operations on queues use."""
+"""The queues of a local run: the part of `Broker` for senders, scheduler and queue operations."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ class Queued(NamedTuple):
 
 
 class MemoryBroker:
-    """Keeps priorities, `ttl` and `max_length`; `Broker` documents the methods. A queue exists from its first use."""
+    """Keeps priorities, `ttl` and `max_length`; `Broker` documents the methods.
+
+    A queue exists from its first use.
+    """
 
     def __init__(self, clock: SimulatedClock) -> None:
         self._clock = clock
@@ -73,19 +76,23 @@ class MemoryBroker:
         return not most or len(self._filled.get(queue, ())) < most
 
     def expire(self) -> dict[str, list[Message]]:
-        """Make dead letters of the messages whose `ttl` is over, and return these by their new queue."""
+        """Turn messages whose `ttl` is over into dead letters; return these by their new queue."""
         letters: dict[str, list[Message]] = {}
         for spec in self._expiring():
-            late = [item for item in self._filled[spec.name] if item.expires <= self._clock.skipped]
-            for item in self._extract(spec.name, {item.number for item in late}):
-                letter = structs.replace(item.message, reason="expired", origin=spec.name)
+            late = [
+                queued
+                for queued in self._filled[spec.name]
+                if queued.expires <= self._clock.skipped
+            ]
+            for queued in self._extract(spec.name, {queued.number for queued in late}):
+                letter = structs.replace(queued.message, reason="expired", origin=spec.name)
                 self._append(spec.dead_letter, letter)
                 letters.setdefault(spec.dead_letter, []).append(letter)
         return letters
 
     def seconds_to_expiry(self) -> float:
         """Return the seconds until the `ttl` of a message ends; infinity if none has one."""
-        ends = (item.expires for spec in self._expiring() for item in self._filled[spec.name])
+        ends = (queued.expires for spec in self._expiring() for queued in self._filled[spec.name])
         return min(ends, default=inf) - self._clock.skipped
 
     def _expiring(self) -> list[QueueSpec]:
@@ -137,28 +144,32 @@ class MemoryBroker:
 
     def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return messages in the order of delivery."""
-        return [item.message for item in islice(self._items(queue), offset, offset + limit)]
+        return [queued.message for queued in islice(self._items(queue), offset, offset + limit)]
 
     def browse(self, queue: str) -> Iterator[list[Message]]:
         """Yield all messages of a queue."""
-        if messages := [item.message for item in self._items(queue)]:
+        if messages := [queued.message for queued in self._items(queue)]:
             yield messages
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is."""
         for queue in queues:
-            for ahead, item in enumerate(self._filled.get(queue, ())):
-                if item.message.id == message_id:
-                    return QueuePosition(queue=QueueName(queue), message=item.message, ahead=ahead)
+            for ahead, queued in enumerate(self._filled.get(queue, ())):
+                if queued.message.id == message_id:
+                    return QueuePosition(
+                        queue=QueueName(queue), message=queued.message, ahead=ahead
+                    )
         return None
 
     def purge(self, queue: str) -> int:
         """Remove all messages of a queue."""
-        return len(self._extract(queue, {item.number for item in self._items(queue)}))
+        return len(self._extract(queue, {queued.number for queued in self._items(queue)}))
 
     def remove(self, queue: str, message_id: str) -> bool:
         """Remove one message."""
-        numbers = [item.number for item in self._items(queue) if item.message.id == message_id]
+        numbers = [
+            queued.number for queued in self._items(queue) if queued.message.id == message_id
+        ]
         return bool(self._extract(queue, set(numbers[:1])))
 
     def move(
@@ -166,12 +177,16 @@ class MemoryBroker:
     ) -> int:
         """Move messages; they arrive as repeats."""
         named = None if ids is None else set(ids)
-        chosen = [item for item in self._items(source) if named is None or item.message.id in named]
+        chosen = [
+            queued for queued in self._items(source) if named is None or queued.message.id in named
+        ]
         moved: set[int] = set()
         try:
-            for item in chosen[: limit or None]:
-                self.publish([Outgoing(queue=QueueName(target), message=item.message).as_repeat()])
-                moved.add(item.number)
+            for queued in chosen[: limit or None]:
+                self.publish(
+                    [Outgoing(queue=QueueName(target), message=queued.message).as_repeat()]
+                )
+                moved.add(queued.number)
         finally:
             self._extract(source, moved)
         return len(moved)
@@ -191,17 +206,17 @@ class MemoryBroker:
         if not message.priority:
             rank = self.default_ranks.get(queue, rank)
         expires = self._clock.skipped + (self._specs[queue].ttl or inf)
-        item = Queued(rank, next(self._numbers), expires, message)
-        items = self._filled.setdefault(queue, deque())
-        if items and item < items[-1]:
-            insort(items, item)
+        queued = Queued(rank, next(self._numbers), expires, message)
+        entries = self._filled.setdefault(queue, deque())
+        if entries and queued < entries[-1]:
+            insort(entries, queued)
         else:
-            items.append(item)
+            entries.append(queued)
 
     def _extract(self, queue: str, numbers: set[int]) -> list[Queued]:
         """Remove and return messages by their numbers."""
-        items = self._filled.pop(queue, deque())
-        if kept := deque(item for item in items if item.number not in numbers):
+        entries = self._filled.pop(queue, deque())
+        if kept := deque(queued for queued in entries if queued.number not in numbers):
             self._filled[queue] = kept
         self._fill(queue)
-        return [item for item in items if item.number in numbers]
+        return [queued for queued in entries if queued.number in numbers]

@@ -50,7 +50,7 @@ class ModuleSwitcher:
         self._environment = dict(os.environ)
         self._context: ProcessorContext | None = None
         self._shared: dict[tuple[str, ...], dict[str, types.ModuleType]] = {}
-        """Modules by their sources; Django registers each model once in a process, and Celery each handler."""
+        """Modules by their sources; a process registers Django models and Celery handlers once."""
 
     def show(self, context: ProcessorContext | None) -> None:
         """Switch to `context`; None is what this process was started with."""

@@ -84,8 +84,9 @@ class RecordingWire(Wire):
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Store a frame."""
-        about = head.encode("utf-8", "replace")  # without half surrogates, as from an executor
-        self.frames.append(Frame(Kind(kind), json.loads(about), body))
+        # Without half surrogates, as from an executor.
+        encoded_head = head.encode("utf-8", "replace")
+        self.frames.append(Frame(Kind(kind), json.loads(encoded_head), body))
 
 
 class PassthroughConsole(Console):
@@ -105,7 +106,7 @@ class PassthroughConsole(Console):
 
 
 class RecordingConsole(PassthroughConsole):
-    """Returns what a call and its programs wrote to stdout and stderr, which are one readable file."""
+    """Returns what a call and its programs wrote to stdout and stderr, both one readable file."""
 
     def __init__(self) -> None:
         """Begin at the end of the file."""
@@ -172,26 +173,26 @@ class ProcessorRunner:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
         sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
-        ear = RecordingWire(item, self._serve)
+        wire = RecordingWire(item, self._serve)
         limit = self._time_left(item)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
         interrupts.error = None
-        with _installed(sends, self.switcher), _interrupt_after(limit, ear):
-            main.answer(ear, self.screen, source, call_head(item), item.input.body)
+        with _installed(sends, self.switcher), _interrupt_after(limit, wire):
+            main.answer(wire, self.screen, source, call_head(item), item.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
         if self.screen.text:
             take_output(item, "stdout", self.screen.text)
         if interrupts.error is not None:
-            return self._timeout_outcome(item, ear.frames, limit)
-        found = [
+            return self._timeout_outcome(item, wire.frames, limit)
+        outcomes = [
             outcome
-            for frame in ear.frames
+            for frame in wire.frames
             if (outcome := handle_frame(item, frame, self.control.clock))
         ]
-        outcome = found[-1]
+        outcome = outcomes[-1]
         kind = outcome.failure.type if outcome.failure else ""
         if kind in _INTERRUPTS and not isinstance(self.screen, RecordingConsole):
             raise KeyboardInterrupt
@@ -212,7 +213,7 @@ class ProcessorRunner:
         return 0.0 if limit == inf else limit
 
     def _timeout_outcome(self, item: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
-        """Return the outcome of a call that took too long, with the place where it was interrupted."""
+        """Return the outcome of a call that timed out, with the place where it was interrupted."""
         interruption = Interruption(partial(from_timeout, item, limit, self.control.clock), inf)
         for frame in frames:
             if frame.kind is Kind.INTERRUPTED:
@@ -248,7 +249,9 @@ class DebuggedSource:
 def load_runners(
     control: Control, order: LocalRunOrder, shared: SharedSwitcher | None = None
 ) -> Iterator[ProcessorRunner]:
-    """Yield a runner for each processor of the network, with its code loaded; `shared` is for a test.
+    """Yield a runner for each processor of the network, with its code loaded.
+
+    `shared` is for a test.
 
     Raises:
         BuildFailed: code or packages of a processor cannot be fetched.
@@ -260,7 +263,7 @@ def load_runners(
     deployments = [_deployment(control, processor) for processor in processors]
     assignments = store.fleet.assignments_of(deployments)
     # Before any code is loaded: afterwards the variables that installers need are gone.
-    built = [_build(control, item, is_shared=bool(shared)) for item in assignments]
+    built = [_build(control, assignment, is_shared=bool(shared)) for assignment in assignments]
     for assignment, environment in zip(assignments, built, strict=True):
         yield _runner(control, order, switcher, assignment, environment)
 
@@ -268,8 +271,13 @@ def load_runners(
 def load_apart(
     control: Control, network: str, name: str, variables: Mapping[str, str], load_limit: float
 ) -> ProcessorRunner:
-    """Return a runner whose code has an executor, with further variables. For errors, see `load_runners`."""
-    (processor,) = (item for item in control.store.flows.processors(network) if item.name == name)
+    """Return a runner whose code has an executor, with further variables.
+
+    For errors, see `load_runners`.
+    """
+    (processor,) = (
+        candidate for candidate in control.store.flows.processors(network) if candidate.name == name
+    )
     spec = structs.replace(processor.spec, env={**processor.spec.env, **variables})
     (assignment,) = control.store.fleet.assignments_of([_deployment(control, processor)])
     environment = _build(control, assignment, is_shared=False)
@@ -375,9 +383,9 @@ def _installed(
 
 
 def _needs_process(identity: Identity) -> bool:
-    """Return whether code cannot run in this process: it has a container, or another interpreter."""
-    own = Path(own_interpreter().path).resolve()
-    return bool(identity.image) or Path(identity.python).resolve() != own
+    """Return whether code cannot run in this process: it has a container or another Python."""
+    own_python = Path(own_interpreter().path).resolve()
+    return bool(identity.image) or Path(identity.python).resolve() != own_python
 
 
 def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
@@ -436,7 +444,8 @@ def _load(
         sys.stderr.write(failures.failure_of(error)["traceback"])
         failure = failures.failure_of(error)
         raise Refused(
-            f"processor {assignment.processor.name} is in error: {failure['type']}: {failure['message']}",
+            f"processor {assignment.processor.name} is in error: {failure['type']}: "
+            f"{failure['message']}",
             remedy="its code cannot be loaded; see the output above",
         ) from error
     return source, tasks_of({"tasks": described}, assignment)
@@ -456,7 +465,10 @@ def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
 
 @contextmanager
 def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
-    """Interrupt a call at SIGTERM, or after `seconds` (0: never); only the main thread has signals."""
+    """Interrupt a call at SIGTERM, or after `seconds` (0: never).
+
+    Only the main thread has signals.
+    """
     if threading.current_thread() is not threading.main_thread():
         yield
         return

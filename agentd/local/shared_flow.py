@@ -30,7 +30,10 @@ class SharedFlow:
         follows_system: bool = True,
         seed: int | None = None,
     ) -> None:
-        """Open a private home. With a `seed`, the order of delivery is drawn; see also `SimulatedClock`."""
+        """Open a private home. With a `seed`, the order of delivery is drawn.
+
+        See `SimulatedClock` for `follows_system`.
+        """
         self._opened = ExitStack()
         local = self._opened.enter_context(open_local(settings, follows_system=follows_system))
         self.control = local.control
@@ -40,17 +43,17 @@ class SharedFlow:
         self.queue = LocalQueue(local, (), order, None if seed is None else DrawnOrder(seed))
 
     def load(self, network: str) -> list[str]:
-        """Load the code of a network, and run its `on_start` hooks; return which settings are ignored."""
+        """Load a network's code and run its `on_start` hooks; return which settings are ignored."""
         with self._switching():
             order = LocalRunOrder(network=network, begin=())
-            found = []
+            loaded = []
             for runner in load_runners(self.control, order, self._switcher):
                 self._runners.append(runner)  # it must be stopped even if the next one fails
-                found.append(runner)
+                loaded.append(runner)
                 processor = runner.assignment.processor.name
                 self.control.store.flows.save_tasks(network, processor, runner.tasks)
-            self.queue.serve(found)
-        return [sentence for runner in found for sentence in runner.ignored]
+            self.queue.serve(loaded)
+        return [sentence for runner in loaded for sentence in runner.ignored]
 
     def run(self, until: float = inf) -> None:
         """Run the calls that are due until the clock has skipped so many seconds."""

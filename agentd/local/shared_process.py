@@ -1,4 +1,4 @@
-"""Runs code in the process of a test: with its modules, mocks and variables, which stay as they were."""
+"""Runs code in the process of a test, with its modules, mocks and variables, which it restores."""
 
 from __future__ import annotations
 
@@ -43,7 +43,10 @@ class SharedPython(Python):
         self.errors: dict[str, BaseException] = {}
         """By call; that of its last attempt."""
         self.test_outcome: BaseException | None = None
-        """What `pytest.fail`, `skip` or a time limit of the test raised in a call; no retry may hide it."""
+        """What `pytest.fail`, `skip` or the test's time limit raised in a call.
+
+        No retry may hide it.
+        """
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return the tasks with these names, after the hooks of their apps have run."""
@@ -87,7 +90,7 @@ class SharedPython(Python):
 
 
 class _ByThread:
-    """A dispatcher while code runs: other threads of the test wait for its end, and send as the test."""
+    """A dispatcher while code runs: other threads wait for its end, then send as the test."""
 
     def __init__(self, of_code: sending.Dispatcher) -> None:
         self._of_code = of_code
@@ -106,7 +109,10 @@ def _is_code() -> bool:
 
 @contextmanager
 def installed_for_code(dispatcher: sending.Dispatcher) -> Iterator[None]:
-    """Install a dispatcher for this thread and those that it starts, whose parent Python does not record."""
+    """Install a dispatcher for this thread and those that it starts.
+
+    Python does not record the parent of a thread.
+    """
     by_thread: Any = _ByThread(dispatcher)
     start = threading.Thread.start
     token = _IS_CODE.set(True)
@@ -199,7 +205,7 @@ def _package(context: ProcessorContext) -> str:
 
 
 def _is_own(context: ProcessorContext, name: str) -> bool:
-    """Return whether a module is part of the code, and not of a virtual environment in its folder."""
+    """Return whether a module is part of the code, not of a virtual environment in its folder."""
     file = getattr(sys.modules[name], "__file__", None)
     if file is None:
         return name.partition(".")[0] == _package(context)

@@ -13,8 +13,9 @@ _TICK = 1e-6
 class SimulatedClock:
     """Shows the time of its start plus the skipped seconds.
 
-    With `follows_system`, the real time passes too, so that records show how long calls took. Otherwise each reading
-    is only a microsecond later than the last: a slow test does not make a delayed call due.
+    With `follows_system`, the real time passes too, so that records show how long calls took.
+    Otherwise each reading is only a microsecond later than the last: a slow test does not make a
+    delayed call due.
     """
 
     def __init__(self, *, follows_system: bool) -> None:
@@ -40,5 +41,8 @@ class SimulatedClock:
         return self._start + timedelta(seconds=self.skipped, microseconds=self._readings)
 
     def monotonic(self) -> float:
-        """Return the monotonic seconds of the system plus the skipped ones; time limits of calls are real."""
+        """Return the monotonic seconds of the system plus the skipped ones.
+
+        Time limits of calls are real.
+        """
         return _SYSTEM.monotonic() + self.skipped

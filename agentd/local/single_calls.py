@@ -1,4 +1,4 @@
-"""Runs calls of one version of a processor alone: nothing follows from them, and nothing is recorded."""
+"""Runs calls of one version of a processor alone: nothing follows, and nothing is recorded."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ class SingleCalls(LocalQueue):
         self._failed = None
         self._batch_end = SystemClock.monotonic() + _BATCH_LIMITS * limit
         queue = self.sockets[socket].queue
-        self._broker.publish_in_turn(Outgoing(queue=queue, message=item) for item in messages)
+        self._broker.publish_in_turn(Outgoing(queue=queue, message=sent) for sent in messages)
         self.run()
         return [self._outcomes.pop(message.id) for message in messages]
 

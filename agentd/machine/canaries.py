@@ -1,4 +1,4 @@
-"""The environment of a canary: built beside that of the stable side, and offered to each worker once. Pure."""
+"""The environment of a canary: built beside the stable one, offered to each worker once. Pure."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ class UpdateProject(Struct, frozen=True):
 
 
 class DrainWorker(Struct, frozen=True):
-    """Tell the worker to finish its calls and exit; answered by `Exited`."""
+    """Have the worker finish its calls and exit; answered by `Exited`."""
 
     key: Key
 
@@ -77,7 +77,7 @@ class WatchQueues(Struct, frozen=True):
 
 
 class RecordIdle(Struct, frozen=True):
-    """Record on disk that a deployment is idle, so that a restarted agent starts no worker for it."""
+    """Record on disk that a deployment is idle, so that a restarted agent starts no worker."""
 
     key: Key
     worker: str

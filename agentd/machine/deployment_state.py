@@ -111,7 +111,7 @@ class DeploymentState:
     recorded_worker: str = ""
     """Name of the worker that may be recorded in the database."""
     idle: str = ""
-    """What its last worker served, if that ended because it had no calls: see `idle_deployments`."""
+    """What its last worker served, if that ended for lack of calls: see `idle_deployments`."""
     recorded_idle: str = ""
     watched: frozenset[str] = frozenset()
     waking_until: float = 0.0
@@ -210,7 +210,7 @@ def decide(
 
 
 def _is_forced_by_user(state: DeploymentState, worker: WorkerProcess, ending: bool) -> bool:
-    """Return whether a user wants to kill a worker that is to end anyway: its calls may clean up."""
+    """Return whether a user kills a worker that is to end anyway: its calls may clean up."""
     if state.assignment is None or state.assignment.doomed != worker.pid:
         return False
     is_restarted = worker.version.restarts != state.assignment.processor.restarts
@@ -305,7 +305,7 @@ def _is_built(state: DeploymentState) -> bool:
 
 
 def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a worker can change to the new version of a project: its packages are the same."""
+    """Return whether a worker can change to a project's new version: the packages are the same."""
     old = worker.environment
     new = state.environment
     assignment = state.assignment
@@ -321,7 +321,7 @@ def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
 
 
 def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[Command]:
-    """Offer each version, also one with the same files: the worker may have skipped the one before."""
+    """Offer each version, even with the same files: the worker may have skipped the last one."""
     version = state.version
     environment = state.environment
     assert version is not None
@@ -381,7 +381,7 @@ def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
 
 
 def _supersede(state: DeploymentState, worker: WorkerProcess) -> None:
-    """Build again first: the environment of an adopted worker belongs to the release that started it."""
+    """Build again first: an adopted worker's environment is that of the release that started it."""
     if not worker.is_superseded:
         worker.is_superseded = True
         state.environment_version = None

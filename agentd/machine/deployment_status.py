@@ -103,7 +103,7 @@ _STATUS_OF = {
 
 
 def _is_resizing(state: DeploymentState, report: WorkerReport) -> bool:
-    """Return whether executors are being added or removed; replacing a crashed one does not count."""
+    """Return whether executors are being added or removed, other than to replace a crashed one."""
     desired = state.assignment.executors if state.assignment else report.executors
     return desired not in (report.executors, state.reached_executors)
 
@@ -111,12 +111,13 @@ def _is_resizing(state: DeploymentState, report: WorkerReport) -> bool:
 def activities(
     active: Sequence[tuple[DeploymentState, DeploymentStatus]], resting: Iterable[DeploymentStatus]
 ) -> list[str]:
-    """Return a phrase for each activity, from active deployments and the statuses of resting ones."""
+    """Return a phrase for each activity, from active deployments and resting ones' statuses."""
     counts = Counter(resting) + Counter(status for _, status in active)
     serving = [state for state, status in active if status in SERVING and not state.idle]
     idle = sum(counts[status] for status in SERVING) - len(serving)
     parts = [_summarize_serving(serving)] if serving else []
-    parts += [f"{plural(idle, 'deployment')} idle"] if idle else []
+    if idle:
+        parts.append(f"{plural(idle, 'deployment')} idle")
     return parts + [
         f"{activity} {plural(counts[status], 'deployment')}"
         for status, activity in _ACTIVITIES.items()
@@ -125,11 +126,12 @@ def activities(
 
 
 def _summarize_serving(deployments: list[DeploymentState]) -> str:
-    concurrency = sum(
-        ready_concurrency(
-            state.worker.report.executors, mine.processor.spec, mine.deployment.concurrency
-        )
-        for state in deployments
-        if state.worker and state.worker.report and (mine := state.assignment)
-    )
+    concurrency = 0
+    for state in deployments:
+        if state.worker and state.worker.report and state.assignment:
+            concurrency += ready_concurrency(
+                state.worker.report.executors,
+                state.assignment.processor.spec,
+                state.assignment.deployment.concurrency,
+            )
     return f"{plural(len(deployments), 'worker')} running, concurrency {concurrency}"

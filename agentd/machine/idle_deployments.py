@@ -1,7 +1,7 @@
 """Deployments without a worker, because nobody called them for a while. Pure.
 
-A worker ends when its processor had no calls for `idle_after`. The agent then watches its queues, and
-starts a worker for the first message.
+A worker ends when its processor had no calls for `idle_after`. The agent then watches its queues,
+and starts a worker for the first message.
 """
 
 from __future__ import annotations
@@ -71,11 +71,12 @@ def wake(state: DeploymentState, now: float) -> None:
     """Record that a message waits for a deployment."""
     if state.idle:
         state.waking_until = now + WAKING
-    state.idle, state.watched = "", frozenset()
+    state.idle = ""
+    state.watched = frozenset()
 
 
 def is_waking(state: DeploymentState, now: float) -> bool:
-    """Return whether its worker has just been started for a message, and there is nothing to report yet.
+    """Return whether its worker has just started for a message, with nothing to report yet.
 
     These writes, and the scheduler's reaction to them, would delay the call.
     """
@@ -85,7 +86,9 @@ def is_waking(state: DeploymentState, now: float) -> bool:
 
 
 def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
-    """Return the interpreter that most idle deployments could use; None if no message would start any.
+    """Return the interpreter that most idle deployments could use.
+
+    It is None if no message would start any.
 
     It is empty if all of them need executors that are started for them.
     """
@@ -117,7 +120,9 @@ def _queues(assignment: Assignment) -> frozenset[str]:
     names = {socket.name for socket in assignment.served_sockets}
     whole = {socket.queue for socket in assignment.served_sockets}
     whole |= {plug.queue for plug in assignment.inbound if plug.spec.target in names}
-    parts = {priority_queue(q, own) for q in whole for own in assignment.priorities.get(q, ())}
+    parts = {
+        priority_queue(q, priority) for q in whole for priority in assignment.priorities.get(q, ())
+    }
     return frozenset(whole | parts)
 
 

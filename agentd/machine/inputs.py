@@ -222,7 +222,7 @@ class MessageArrived(Struct, frozen=True):
 
 
 class StopRequested(Struct, frozen=True):
-    """A signal asks this agent to exit; `workers` says whether its workers stop as well."""
+    """A signal requests that this agent exits; with `workers`, its workers stop as well."""
 
     workers: bool
 

@@ -59,9 +59,11 @@ from flowctl.model.states import (
 )
 
 MAX_TICK = 2.5
-"""Maximum seconds that one tick adds to a worker's silence: the agent itself may have been paused."""
-IDLE_INTERVAL, QUIET_INTERVAL = 10.0, 30.0
-"""Seconds between heartbeats of a worker whose counters do not change: the first, or while calls run, and else."""
+"""Most seconds that one tick adds to a worker's silence: the agent may have been paused."""
+IDLE_INTERVAL = 10.0
+"""Seconds between heartbeats of a worker with unchanged counters: at first, or while calls run."""
+QUIET_INTERVAL = 30.0
+"""The same in all other cases."""
 ABSENT_INTERVAL = 600.0
 """The same for an idle deployment, which has no process: there may be thousands of them."""
 _CHANGING = frozenset(
@@ -107,7 +109,7 @@ class Machine:
         self._exit_requested = False
         self._exit_sent = False
         self._described: list[tuple[DeploymentState, tuple[DeploymentStatus, str]]] = []
-        """The known deployments with status and reason as of the last input, except resting ones."""
+        """The known deployments, except resting ones, with status and reason at the last input."""
         self._resting: dict[Key, DeploymentStatus] = {}
         """Idle deployments that only an input about them can change: there may be thousands."""
 
@@ -120,17 +122,24 @@ class Machine:
         self._handle(event, now)
         commands: list[Command] = []
         active = self._active()
-        # Many new processes at once would delay the heartbeats, and the scheduler take this agent for lost.
+        # Many new processes at once would delay the heartbeats, and the scheduler take this agent
+        # for lost.
         room = self._max_launching - sum(state.is_launching for state in active)
         is_forced = self._cut_short_at is not None and now >= self._cut_short_at
         for state in active:
-            version, had_worker = state.running_version, state.worker is not None
+            version = state.running_version
+            had_worker = state.worker is not None
             commands += follow_idle(state)
             commands += follow_canary(state)
             commands += decide(
-                state, self.agent, now, self._timeouts, ending=self.ending, may_start=room > 0,
+                state,
+                self.agent,
+                now,
+                self._timeouts,
+                ending=self.ending,
+                may_start=room > 0,
                 is_forced=is_forced,
-            )  # fmt: skip
+            )
             room -= state.worker is not None and not had_worker
             if state.running_version not in (version, None):
                 self._changed.add(state.key)
@@ -143,7 +152,7 @@ class Machine:
         ]
         commands += self._report(now)
         self._resting |= {
-            state.key: seen[0] for state, seen in self._described if rests(state, now)
+            state.key: status for state, (status, _) in self._described if rests(state, now)
         }
         self._described = [entry for entry in self._described if entry[0].key not in self._resting]
         commands += self._report_status(now)
@@ -271,20 +280,18 @@ class Machine:
         self._exit_requested = not event.workers
         if event.workers:
             is_repeated = self._cut_short_at is not None
-            self.ending, self._cut_short_at = (
-                True,
-                now if is_repeated else now + self._drain_timeout,
-            )
+            self.ending = True
+            self._cut_short_at = now if is_repeated else now + self._drain_timeout
 
     def _deployment(self, key: Key) -> DeploymentState:
         return self.deployments.setdefault(key, DeploymentState(key))
 
     def _report(self, now: float) -> Iterator[Command]:
-        for state, seen in self._described:
+        for state, description in self._described:
             if state.assignment is None or state.removed or state.finished:
                 continue
-            is_failed = seen[0] is DeploymentStatus.ERROR
-            report = (*seen, state.assignment.processor.version if is_failed else -1)
+            is_failed = description[0] is DeploymentStatus.ERROR
+            report = (*description, state.assignment.processor.version if is_failed else -1)
             if report != state.reported and not is_waking(state, now):
                 state.reported = report
                 yield ReportDeployment(state.key, *report)
@@ -326,7 +333,8 @@ class Machine:
         report = state.worker.report if state.worker else None
         is_repeated = state.work == state.reported_work and now - state.beat_at >= IDLE_INTERVAL
         state.is_quiet = is_repeated and not (report and report.busy)
-        state.beat_at, state.reported_work = now, state.work
+        state.beat_at = now
+        state.reported_work = state.work
         pids = (state.worker.pid,) if state.worker and state.worker.pid else ()
         executors, starting = (report.executor_pids, report.starting_pids) if report else ((), ())
         return ReportWorker(self._worker_beat(state, report), pids + executors, measure, starting)

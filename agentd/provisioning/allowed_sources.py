@@ -1,9 +1,9 @@
 """Checks code against the list of sources that the administrator of this host allows.
 
 The setting `allowed_sources` contains patterns: `https://git.example.org/shop/*` (repositories and
-archives), `/srv/code/*` (folders), `pypi:NAME` (packages of the index that the host uses), `code` (in
-recipes), `project` (uploaded), `command:NAME` (programs found through PATH) and `image:REGISTRY/NAME*` (container images). An
-empty list allows everything.
+archives), `/srv/code/*` (folders), `pypi:NAME` (packages of the index that the host uses), `code`
+(in recipes), `project` (uploaded), `command:NAME` (programs found through PATH) and
+`image:REGISTRY/NAME*` (container images). An empty list allows everything.
 """
 
 from __future__ import annotations
@@ -59,8 +59,8 @@ def check_patterns(allowed: Iterable[str]) -> None:
         ):
             raise Misconfigured(
                 f'allowed_sources: invalid pattern "{redact(pattern)}"',
-                remedy="write https://HOST/PATH*, ssh://HOST/PATH*, /FOLDER/*, pypi:NAME, code, project, "
-                "command:NAME or image:REGISTRY/NAME*",
+                remedy="write https://HOST/PATH*, ssh://HOST/PATH*, /FOLDER/*, pypi:NAME, code, "
+                "project, command:NAME or image:REGISTRY/NAME*",
             )
 
 
@@ -79,8 +79,10 @@ def check_assignment(
     replaced = any(socket.task and socket.task.code for socket in assignment.sockets)
     spec = assignment.processor.spec
     spec = replace(spec, env={**(variables or {}), **spec.env})
-    for source in (*sources(spec), *(["code"] if replaced else [])):
+    for source in tuple(sources(spec)):
         _check(source, allowed)
+    if replaced:
+        _check("code", allowed)
 
 
 def check_packages(lines: Iterable[str], addresses: Iterable[str], allowed: Sequence[str]) -> None:
@@ -99,19 +101,24 @@ def check_packages(lines: Iterable[str], addresses: Iterable[str], allowed: Sequ
 def check_locked(
     entries: Iterable[Table], folder: Path, checkout: Path, allowed: Sequence[str]
 ) -> None:
-    """Check entries of a pylock.toml in a folder of a checkout, whose own files are allowed with it.
+    """Check entries of a pylock.toml in a folder of a checkout, whose own files are allowed.
 
     Raises:
         SourceRefused: a package, its index or the place of one of its files is not allowed.
     """
-    for entry in entries if allowed else ():
+    if not allowed:
+        return
+    for entry in entries:
         for source in _locked_sources(entry, folder):
             if not source_addresses.matches(source, f"{checkout}/*"):
                 _check(source, allowed)
 
 
 def _locked_sources(entry: Table, folder: Path) -> Iterator[str]:
-    """Yield what an entry of a pylock.toml takes code from; an index stands for the files of its server."""
+    """Yield what an entry of a pylock.toml takes code from.
+
+    An index represents the files of its server.
+    """
     index = entry.get("index", "")
     files = [dig(entry, "sdist"), *entry.get("wheels", ())]
     if index or any(files):
@@ -173,17 +180,18 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
 
 
 def _requirement(text: str) -> str:
-    """Return `pypi:NAME` for a package of the index, else the address that the requirement names."""
+    """Return `pypi:NAME` for a package of the index, else the address in the requirement."""
     if "\\" in text or "${" in text:  # pip joins such lines, and inserts variables
         return text
-    found = _PACKAGE.fullmatch(text)
-    if found and found[2].startswith("@"):
-        return found[2][1:].strip().partition(" ")[0]
+    package = _PACKAGE.fullmatch(text)
+    if package and package[2].startswith("@"):
+        return package[2][1:].strip().partition(" ")[0]
     # Whatever contains a slash, or ends like an archive, may be a file for pip.
-    if found and "/" not in text and not found[1].lower().endswith(ARCHIVES):
-        return f"pypi:{found[1]}"
-    word = text.partition(" ")[0]
-    return word if ":" in word else posixpath.join("/", word)  # relative to the folder of the build
+    if package and "/" not in text and not package[1].lower().endswith(ARCHIVES):
+        return f"pypi:{package[1]}"
+    location = text.partition(" ")[0]
+    # A path is relative to the folder of the build.
+    return location if ":" in location else posixpath.join("/", location)
 
 
 def _matches(source: str, pattern: str) -> bool:

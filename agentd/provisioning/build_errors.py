@@ -6,7 +6,10 @@ import re
 from collections.abc import Mapping, Sequence
 
 MAX_LENGTH = 500
-_HEAD = re.compile(r"(?:error|fatal): (?!subprocess-exited)(.+)|× (.+)", re.IGNORECASE)  # noqa: RUF001
+_HEAD = re.compile(
+    r"(?:error|fatal): (?!subprocess-exited)(.+)|× (.+)",  # noqa: RUF001
+    re.IGNORECASE,
+)
 _CAUSE = re.compile(r"(?:cause: |caused by: |╰─▶ |├─▶ )(.+)", re.IGNORECASE)
 _END = re.compile(r"(?:cause|caused by|hint|help|note): |[╰├]─▶ |\[", re.IGNORECASE)
 """A line that does not continue the preceding cause."""
@@ -66,7 +69,7 @@ def with_indexes(message: str, origins: Mapping[str, str], indexes: Sequence[str
 
 def _first_reason(lines: Sequence[str]) -> str:
     number, head = next(
-        ((n, found) for n, line in enumerate(lines) if (found := _head(line))), (0, "")
+        ((n, text) for n, line in enumerate(lines) if (text := _head(line))), (0, "")
     )
     if head == _NO_REASON and number:
         return lines[number - 1][:MAX_LENGTH]
@@ -83,8 +86,8 @@ def _first_reason(lines: Sequence[str]) -> str:
 
 
 def _head(line: str) -> str:
-    found = _HEAD.match(line)
-    return (found[1] or found[2]) if found else ""
+    match = _HEAD.match(line)
+    return (match[1] or match[2]) if match else ""
 
 
 def _last_cause(lines: Sequence[str]) -> str:
@@ -92,8 +95,8 @@ def _last_cause(lines: Sequence[str]) -> str:
     cause: list[str] = []
     is_open = False
     for line in lines:
-        if found := _CAUSE.match(line):
-            cause = [found[1]]
+        if match := _CAUSE.match(line):
+            cause = [match[1]]
             is_open = "─▶" in line
         elif is_open and not _END.match(line):
             cause.append(line)
@@ -112,5 +115,5 @@ def _build_error(lines: Sequence[str]) -> str:
 
 def _name_package(head: str, before: Sequence[str]) -> str:
     """Add the package name, which pip prints only in earlier lines."""
-    names = [found[1] or found[2] for line in before if (found := _PIP_PACKAGE.match(line))]
+    names = [match[1] or match[2] for line in before if (match := _PIP_PACKAGE.match(line))]
     return f"{names[-1]}: {head}" if names and names[-1] not in head else head

@@ -1,4 +1,4 @@
-"""The variables of a processor that its build gets: indexes, their logins, and those that requirements name."""
+"""A processor's variables for its build: indexes, logins, and those that requirements name."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from flowctl.model.networks.secret import MIN_LENGTH
 from flowctl.recipe.dependencies.unused_settings import INDEX_VARIABLE, is_build_variable
 
 ReadVariables = Callable[[Callable[[str], bool]], tuple[Mapping[str, str], Sequence[str]]]
-"""Returns the variables of a processor whose names a function accepts, and the values that are secret."""
+"""Returns a processor's variables whose names a function accepts, and the secret values."""
 _REFERENCE = re.compile(r"\$\{([A-Z0-9_]+)\}")
 _USER = re.compile(r"(?<=://)[^/\s]*@")
 _PLACE = re.compile(r"://(?:[^/\s]*@)?([^/?\s]*)(\S*)")
@@ -20,7 +20,7 @@ _LONG_PART = re.compile(r"[^/?&=#]{8,}")
 _TOKEN = re.compile(r"(?=[A-Za-z]*\d|.*[a-z][A-Z])[A-Za-z0-9]{16}")
 """Letters with digits, or of mixed case, that are too many for a name."""
 _PREFIX = "FLOWCTL_BUILD_"
-"""Begins the names of referenced variables, so that a file cannot make `PATH` or the like one of them."""
+"""Prefix of referenced variables, so that a file cannot make `PATH` or the like one of them."""
 
 
 class BuildVariables:
@@ -36,21 +36,22 @@ class BuildVariables:
     def environment(self) -> dict[str, str]:
         """Return the variables for the tools."""
         named = {_PREFIX + name: self._values[name] for name in self._named & self._values.keys()}
-        own = {name: value for name, value in self._values.items() if is_build_variable(name)}
-        if index := own.get("UV_DEFAULT_INDEX") or own.get("UV_INDEX_URL"):
-            own.setdefault("PIP_INDEX_URL", _without_name(index))  # or that of the host would win
-        return named | own
+        of_tools = {name: value for name, value in self._values.items() if is_build_variable(name)}
+        if index := of_tools.get("UV_DEFAULT_INDEX") or of_tools.get("UV_INDEX_URL"):
+            # Otherwise the index of the host would win.
+            of_tools.setdefault("PIP_INDEX_URL", _without_name(index))
+        return named | of_tools
 
     def renamed(self, line: str) -> str:
         """Return a line with its references as the tools get them; the values stay out of files."""
         return _REFERENCE.sub(
-            lambda found: f"${{{_PREFIX}{found[1]}}}" if found[1] in self._values else found[0],
+            lambda match: f"${{{_PREFIX}{match[1]}}}" if match[1] in self._values else match[0],
             line,
         )
 
     def expanded(self, text: str) -> str:
         """Return a text with the values in place of its references."""
-        return _REFERENCE.sub(lambda found: self._values.get(found[1], found[0]), text)
+        return _REFERENCE.sub(lambda match: self._values.get(match[1], match[0]), text)
 
     def missing(self) -> list[str]:
         """Return the referenced variables that the processor lacks."""
@@ -59,7 +60,7 @@ class BuildVariables:
     def indexes(self) -> list[str]:
         """Return the addresses of the indexes that the variables name."""
         values = (value for name, value in self._values.items() if INDEX_VARIABLE.fullmatch(name))
-        return [_without_name(word) for value in values for word in value.split()]
+        return [_without_name(index) for value in values for index in value.split()]
 
     def secrets(self) -> Iterator[str]:
         """Yield what logs must not contain."""

@@ -43,7 +43,18 @@ MAX_OUTPUT = 64 << 20
 TOOLS = frozenset(
     {"PATH", "HOME", "LANG", "TZ", "TMPDIR", "USER", "LOGNAME", "SHELL", "SSH_AUTH_SOCK", "NETRC"}
 )
-PREFIXES = ("LC_", "PIP_", "UV_", "POETRY_", "XDG_", "GIT_SSL_", "SSL_CERT_", "SSL_CLIENT_", "CURL_CA_", "REQUESTS_CA_")  # fmt: skip
+PREFIXES = (
+    "LC_",
+    "PIP_",
+    "UV_",
+    "POETRY_",
+    "XDG_",
+    "GIT_SSL_",
+    "SSL_CERT_",
+    "SSL_CLIENT_",
+    "CURL_CA_",
+    "REQUESTS_CA_",
+)
 PROXIES = frozenset({"http_proxy", "https_proxy", "all_proxy", "no_proxy"})
 _URL_PASSWORD = re.compile(r"(://[^\s/:@]*:)[^\s/]+@")
 

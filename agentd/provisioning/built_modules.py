@@ -22,8 +22,8 @@ class BuiltModules:
         installed = Path(__file__).parent.joinpath(*name.split(".")[:-1])
         if not path or str(installed) in path or not installed.is_dir():
             return None
-        own = PathFinder.find_spec(name, path)
-        if own and own.origin:  # a folder with the sources of the module has none
+        in_checkout = PathFinder.find_spec(name, path)
+        if in_checkout and in_checkout.origin:  # a folder with the sources of the module has none
             return None
         built = PathFinder.find_spec(name, [str(installed)])
         return built if built and built.origin else None

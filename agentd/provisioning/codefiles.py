@@ -100,8 +100,8 @@ def package_digest(requirement: str) -> str:
     path = local.path
     named = (path, "pyproject.toml", "setup.cfg")
     folder = path if Path(path).is_dir() else ""
-    found = read(Source(kind=SourceKind.COMMAND, command=named, path=folder))
-    return found.digest if found else ""
+    code = read(Source(kind=SourceKind.COMMAND, command=named, path=folder))
+    return code.digest if code else ""
 
 
 def build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
@@ -111,34 +111,34 @@ def build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
 
 def _command_files(command: tuple[str, ...], folder: str) -> dict[str, os.stat_result]:
     """Return the files that a command names, except programs found through PATH."""
-    found = {}
-    for word in command:
-        path = Path(folder, word)
+    files = {}
+    for argument in command:
+        path = Path(folder, argument)
         if path.is_absolute() and (status := _stat(path)) and stat.S_ISREG(status.st_mode):
-            found[os.path.normpath(path)] = status
-    return found
+            files[os.path.normpath(path)] = status
+    return files
 
 
 def _in_folder(top: str) -> dict[str, os.stat_result]:
-    found: dict[str, os.stat_result] = {}
-    seen: set[tuple[int, int]] = set()
+    files: dict[str, os.stat_result] = {}
+    visited: set[tuple[int, int]] = set()
     level = [top]
     while level:
         below: list[str] = []
         for folder in level:
             status = _stat(Path(folder))
-            if status is None or (status.st_dev, status.st_ino) in seen:
+            if status is None or (status.st_dev, status.st_ino) in visited:
                 continue
-            if len(seen) == MAX_FOLDERS:
-                return found
-            seen.add((status.st_dev, status.st_ino))
-            below += _sort_entries(folder, found)
+            if len(visited) == MAX_FOLDERS:
+                return files
+            visited.add((status.st_dev, status.st_ino))
+            below += _sort_entries(folder, files)
         level = sorted(below)
-    return found
+    return files
 
 
-def _sort_entries(folder: str, found: dict[str, os.stat_result]) -> Iterator[str]:
-    """Add the code files of one folder to `found`; yield the folders below it."""
+def _sort_entries(folder: str, files: dict[str, os.stat_result]) -> Iterator[str]:
+    """Add the code files of one folder to `files`; yield the folders below it."""
     try:
         with os.scandir(folder) as listing:
             entries = list(islice(listing, MAX_ENTRIES + 1))
@@ -151,7 +151,7 @@ def _sort_entries(folder: str, found: dict[str, os.stat_result]) -> Iterator[str
             continue
         if entry.name.lower().endswith(SUFFIXES):
             if (status := _stat(Path(entry.path))) and stat.S_ISREG(status.st_mode):
-                found[entry.path] = status
+                files[entry.path] = status
         elif entry.is_dir():
             yield entry.path
 

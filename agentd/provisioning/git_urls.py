@@ -22,15 +22,17 @@ def check_url(url: str) -> str:
     Raises:
         BuildFailed: it is not an https, ssh or file address, or it could be read as an option.
     """
-    found = f"file://{url}" if url.startswith("/") else url
+    address = f"file://{url}" if url.startswith("/") else url
     # Submodules may have these two forms, which recipes do not allow.
-    plain = _USER.sub(r"\1@", found, count=1).replace("file://localhost/", "file:///", 1)
-    if problem := git_url_problem(plain if found.isprintable() and "::" not in found else found):
+    plain = _USER.sub(r"\1@", address, count=1).replace("file://localhost/", "file:///", 1)
+    if problem := git_url_problem(
+        plain if address.isprintable() and "::" not in address else address
+    ):
         raise BuildFailed(
             f'git source: invalid address "{_redact_text(url)}": {problem}',
             remedy="use an address that begins with https://, ssh:// or file://",
         )
-    return found
+    return address
 
 
 def check_ref(ref: str) -> str:
@@ -73,13 +75,13 @@ def submodule_url(url: str, parent: str) -> str:
         if path.startswith(".."):
             raise BuildFailed(f'"{_redact_text(url)}" is outside of {_redact_text(parent)}')
         return check_url(place[1] + path)
-    found = check_url(url)
-    if found.startswith("file:") and not parent.startswith("file:"):
+    address = check_url(url)
+    if address.startswith("file:") and not parent.startswith("file:"):
         raise BuildFailed(
             f'a remote repository refers to "{_redact_text(url)}", a folder of this host'
         )
     ours = urlsplit(parent)
-    theirs = urlsplit(found)
+    theirs = urlsplit(address)
     is_same = (ours.scheme, ours.hostname, ours.port) == (
         theirs.scheme,
         theirs.hostname,
@@ -87,7 +89,7 @@ def submodule_url(url: str, parent: str) -> str:
     )
     if theirs.scheme == "https" and is_same and "@" not in theirs.netloc:
         return theirs._replace(netloc=ours.netloc).geturl()
-    return found
+    return address
 
 
 def split_secret(url: str) -> tuple[str, str]:

@@ -30,8 +30,9 @@ _CONNECTION = {
 """Settings of pip, with the variables that mean the same to uv and Poetry."""
 _SELECTION = ("index-url", "extra-index-url", "find-links", "no-index", "constraint")
 _HARMLESS = re.compile(
-    r"(default-)?timeout|retries|(no-)?cache-dir|config-file|quiet|verbose|progress-bar|no-input|no-color"
-    r"|disable-pip-version-check|root-user-action|break-system-packages|require-virtualenv|no-.*warn.*"
+    r"(default-)?timeout|retries|(no-)?cache-dir|config-file|quiet|verbose|progress-bar|no-input"
+    r"|no-color|disable-pip-version-check|root-user-action|break-system-packages|require-virtualenv"
+    r"|no-.*warn.*"
 )
 """Settings of pip that have no effect on what is installed."""
 _FILES = ("cert", "client-cert", "constraint", "find-links")
@@ -83,11 +84,11 @@ class IndexSettings:
 
     @property
     def needs_uv(self) -> bool:
-        """Whether only uv is told where packages are, in a way that cannot be given to pip."""
-        has_own = (
+        """Whether only uv is configured with places of packages that cannot be given to pip."""
+        has_uv_places = (
             self._uv_extras() or self._uv_pip.get("find-links") or self._uv_pip.get("no-index")
         )
-        return bool(has_own) and not (self.pip_index or self._has_no_index)
+        return bool(has_uv_places) and not (self.pip_index or self._has_no_index)
 
     @property
     def indexes(self) -> list[str]:
@@ -122,11 +123,11 @@ class IndexSettings:
         if self.pip_index:
             variables["UV_DEFAULT_INDEX"] = self.pip_index
         if links := self._places("find-links"):
-            own = self._variables.get("UV_FIND_LINKS")
-            variables["UV_FIND_LINKS"] = ",".join(filter(None, [own, *links]))
+            of_uv = self._variables.get("UV_FIND_LINKS")
+            variables["UV_FIND_LINKS"] = ",".join(filter(None, [of_uv, *links]))
         if extras := self._places("extra-index-url"):
-            own = self._variables.get("UV_EXTRA_INDEX_URL")
-            variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [own, *extras]))
+            of_uv = self._variables.get("UV_EXTRA_INDEX_URL")
+            variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [of_uv, *extras]))
         if extras and not self._uv_extras():
             options.append(BEST_MATCH)
         return options, variables
@@ -136,14 +137,16 @@ class IndexSettings:
 
         uv takes a package from the first index that has it, and would ask those of the host first.
         """
-        own = [url for url in (*extras, index) if url]
-        if not own:
+        preferred = [url for url in (*extras, index) if url]
+        if not preferred:
             return {}
-        variables = {"UV_INDEX": " ".join([*own, *self._variables.get("UV_INDEX", "").split()])}
+        variables = {
+            "UV_INDEX": " ".join([*preferred, *self._variables.get("UV_INDEX", "").split()])
+        }
         return variables | ({"UV_DEFAULT_INDEX": index} if index else {})
 
     def for_container(self) -> tuple[dict[str, str], list[str]]:
-        """Return the settings as variables, and the files and folders of this host that they name."""
+        """Return the settings as variables, and the files and folders of this host they name."""
         variables = {
             f"PIP_{key.upper().replace('-', '_')}": value
             for key, value in self._pip.items()
@@ -155,12 +158,17 @@ class IndexSettings:
         return variables, [path for path in places if path.startswith("/")]
 
     def _places(self, key: str) -> list[str]:
-        """Return the values of a setting of pip, without missing folders, which pip ignores and uv does not."""
+        """Return the values of a setting of pip, without missing folders.
+
+        pip ignores these, but uv does not.
+        """
         places = self._pip.get(key, "").split()
         return [place for place in places if not _path_of(place) or Path(_path_of(place)).exists()]
 
     def _uv_extras(self) -> list[str]:
-        listed = [item["url"] for item in self._uv_pip.get("index", ()) if not item.get("default")]
+        listed = [
+            index["url"] for index in self._uv_pip.get("index", ()) if not index.get("default")
+        ]
         named = (self._variables.get(name, "") for name in ("UV_INDEX", "UV_EXTRA_INDEX_URL"))
         return [*" ".join(named).split(), *listed, *self._uv_pip.get("extra-index-url", ())]
 
@@ -205,11 +213,14 @@ def _pip_settings(variables: Mapping[str, str]) -> dict[str, str]:
         except (configparser.Error, UnicodeError):
             # The message of the error repeats the line, which may contain a password.
             raise BuildFailed(f"{file} is invalid", remedy="check it: pip config list") from None
-    items = [
-        item for name in ("global", "install") if name in parser for item in parser.items(name)
+    settings = [
+        setting
+        for name in ("global", "install")
+        if name in parser
+        for setting in parser.items(name)
     ]
-    items += [(name[4:], value) for name, value in variables.items() if name.startswith("PIP_")]
-    return {key.lower().replace("_", "-").lstrip("-"): value for key, value in items if value}
+    settings += [(name[4:], value) for name, value in variables.items() if name.startswith("PIP_")]
+    return {key.lower().replace("_", "-").lstrip("-"): value for key, value in settings if value}
 
 
 def _uv_settings(variables: Mapping[str, str]) -> dict[str, Any]:

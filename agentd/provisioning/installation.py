@@ -1,4 +1,4 @@
-"""Fill a new environment with the packages of its code, and then with the `requirements` of its processor."""
+"""Fill a new environment with its code's packages, then with its processor's `requirements`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ INSTALL_SECONDS = 1200.0
 def install_on_host(
     folder: Path, base: str, packages: Packages, log: BuildLog, clock: Clock, env: Mapping[str, str]
 ) -> None:
-    """Make `folder` a virtual environment of the interpreter `base`; `env` are further variables of the tools.
+    """Make `folder` a virtual environment of the interpreter `base`.
+
+    `env` are further variables of the tools.
 
     Raises:
         BuildFailed: a tool fails, or this host does not allow a locked package.
@@ -66,7 +68,10 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
 
 
 def _private_caches(site: Site, network: str) -> dict[str, str]:
-    """Return the variables that give a network its own caches: tools take cached files without a login."""
+    """Return the variables that give a network its own caches.
+
+    Tools take cached files without a login.
+    """
     if not network:
         return {}
     folder = site.tools / hashlib.sha256(f"downloads of {network}".encode()).hexdigest()[:24]
@@ -76,7 +81,7 @@ def _private_caches(site: Site, network: str) -> dict[str, str]:
 
 
 def _mask_origins(site: Path, log: BuildLog) -> None:
-    """Remove secrets from the addresses that installers record: all users of the host may read them."""
+    """Remove secrets from the addresses that installers record, which all users may read."""
     for file in site.glob("*.dist-info/direct_url.json"):
         origin = json.loads(file.read_bytes())
         if (url := log.redact(origin["url"])) != origin["url"]:
@@ -85,7 +90,7 @@ def _mask_origins(site: Path, log: BuildLog) -> None:
 
 
 def _requirement_arguments(packages: Packages, work: Path) -> list[str]:
-    """Write the `requirements` of a processor into a file, and return the arguments that install them."""
+    """Write a processor's `requirements` to a file; return the arguments that install them."""
     lines = packages.requirements
     file = work / "requirements.txt"
     file.write_text("".join(f"{packages.variables.renamed(line)}\n" for line in lines), "utf-8")

@@ -138,11 +138,11 @@ class Installers:
         index: str = "",
         extra_indexes: Sequence[str] = (),
     ) -> None:
-        """Install with `uv pip`, from the indexes that the requirements name, and then those of pip."""
+        """Install with `uv pip`, from the indexes in the requirements and then those of pip."""
         options, variables = self.settings.for_uv_pip()
-        if own := self.settings.for_own_indexes(index, extra_indexes):
+        if index_variables := self.settings.for_own_indexes(index, extra_indexes):
             options = [option for option in options if option != BEST_MATCH]
-        self.run_uv_pip([*options, *arguments], variables | own, cwd)
+        self.run_uv_pip([*options, *arguments], variables | index_variables, cwd)
 
     def run_uv_pip(self, arguments: Sequence[str], variables: Mapping[str, str], cwd: Path) -> None:
         """Install with `uv pip`, which gets no setting of pip apart from these variables."""
@@ -171,9 +171,10 @@ class Installers:
     @cached_property
     def poetry_python(self) -> str:
         """An interpreter that has Poetry."""
-        for python in _poetry_interpreters() if self._site.is_host else ():
-            if self._fits("poetry", [python, "-I", "-c", _POETRY_VERSION]):
-                return python
+        if self._site.is_host:
+            for python in _poetry_interpreters():
+                if self._fits("poetry", [python, "-I", "-c", _POETRY_VERSION]):
+                    return python
         return str(self._provide("poetry") / "bin" / "python")
 
     def _make(self, base: str, folder: Path, *, with_pip: bool = False) -> None:
@@ -181,7 +182,9 @@ class Installers:
             command = [self._host_uv, "venv", "--allow-existing", "--no-project"]
             command += ["--no-python-downloads", "--python", base]
         else:
-            command = [base, "-I", "-m", "venv", *([] if with_pip else ["--without-pip"])]
+            command = [base, "-I", "-m", "venv"]
+            if not with_pip:
+                command.append("--without-pip")
         self.run([*command, str(folder)], "making the environment")
 
     def _pip_for(self, python: str) -> list[str]:
@@ -193,8 +196,8 @@ class Installers:
         """The program that starts the pip of the base interpreter, or else another one."""
         with suppress(BuildFailed):
             output = self.run([self._site.python, "-I", "-c", _FIND_PIP], "looking for pip")
-            if found := re.search(r"^pip (/.+)", output, re.MULTILINE):
-                return found[1]
+            if match := re.search(r"^pip (/.+)", output, re.MULTILINE):
+                return match[1]
         if wheel := bundled_pip():
             return f"{wheel}/pip"
         if not self._host_uv:
@@ -205,8 +208,8 @@ class Installers:
         """Return whether a command prints a version of a tool that builds can use."""
         with suppress(BuildFailed):
             output = self.run(command, f"looking for {tool}")
-            if found := re.search(rf"^{tool} (\d[\d.]*\d)", output, re.MULTILINE):
-                return allows(self.versions[tool], found[1])
+            if match := re.search(rf"^{tool} (\d[\d.]*\d)", output, re.MULTILINE):
+                return allows(self.versions[tool], match[1])
         return False
 
     def _provide(self, tool: str) -> Path:
@@ -229,7 +232,7 @@ class Installers:
         return folder
 
     def _install_tool(self, requirement: str, python: str) -> None:
-        """Install a tool without the variables of the processor, which must not choose it for others."""
+        """Install a tool without the processor's variables, which must not choose it for others."""
         settings = IndexSettings(tool_environment())
         if self._host_uv:
             options, variables = settings.for_uv_pip()

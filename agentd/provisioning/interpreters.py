@@ -40,41 +40,45 @@ def own_interpreter() -> Interpreter:
 
 
 def find_interpreter(python: str, requires_python: str) -> Interpreter:
-    """Return that of the agent if both constraints allow it, else the oldest release that they allow.
+    """Return the agent's Python if both constraints allow it, else the oldest allowed release.
 
     Raises:
         BuildFailed: this host has none.
     """
     key = (f"=={python}.*" if re.fullmatch(r"\d+\.\d+", python) else python, requires_python)
-    if _fits(own := own_interpreter(), key):
-        return own
+    if _fits(of_agent := own_interpreter(), key):
+        return of_agent
     if key not in _chosen or not Path(_chosen[key].path).exists():
         known = sorted(filter(None, map(_probe, dict.fromkeys(_candidates()))), reverse=True)
-        fitting = [found for found in known if _fits(found, key)]
+        fitting = [interpreter for interpreter in known if _fits(interpreter, key)]
         if not fitting:
-            raise _missing(python, requires_python, [own, *known])
-        _chosen[key] = min(fitting, key=lambda found: found.version[:2])
+            raise _missing(python, requires_python, [of_agent, *known])
+        _chosen[key] = min(fitting, key=lambda interpreter: interpreter.version[:2])
     return _chosen[key]
 
 
-def _fits(found: Interpreter, constraints: Sequence[str]) -> bool:
-    return all(allows(text, found.full_version) for text in constraints)
+def _fits(interpreter: Interpreter, constraints: Sequence[str]) -> bool:
+    return all(allows(text, interpreter.full_version) for text in constraints)
 
 
 def _missing(python: str, requires_python: str, known: Sequence[Interpreter]) -> BuildFailed:
     named = (python, requires_python and f"{requires_python} (requires-python)")
-    versions = dict.fromkeys(found.full_version for found in sorted(known))
+    versions = dict.fromkeys(interpreter.full_version for interpreter in sorted(known))
     example = re.search(r"3\.\d+", f"{python} {requires_python} 3.12")
     assert example is not None
     return BuildFailed(
-        f"this host has no Python {' and '.join(filter(None, named))}; it has {', '.join(versions)}",
-        remedy=f"install one in the PATH of the agent, or as its user: uv python install {example[0]}",
+        f"this host has no Python {' and '.join(filter(None, named))}; "
+        f"it has {', '.join(versions)}",
+        remedy=(
+            f"install one in the PATH of the agent, or as its user: uv python install {example[0]}"
+        ),
     )
 
 
 def _candidates() -> Iterator[str]:
     """Yield the interpreters in PATH, and those that uv and pyenv have installed."""
-    variables, home = os.environ, Path(os.path.expanduser("~"))  # noqa: PTH111
+    variables = os.environ
+    home = Path(os.path.expanduser("~"))  # noqa: PTH111
     data = Path(variables.get("XDG_DATA_HOME") or home / ".local/share")
     managed = (
         Path(variables.get("UV_PYTHON_INSTALL_DIR") or data / "uv/python"),
@@ -93,11 +97,17 @@ def _candidates() -> Iterator[str]:
 def _probe(program: str) -> Interpreter | None:
     try:
         done = subprocess.run(
-            [program, "-I", "-S", "-c", _PROBE], stdin=subprocess.DEVNULL, capture_output=True,
-            cwd="/", env=tool_environment(), timeout=_PROBE_SECONDS, check=True, text=True,
-        )  # fmt: skip
+            [program, "-I", "-S", "-c", _PROBE],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            cwd="/",
+            env=tool_environment(),
+            timeout=_PROBE_SECONDS,
+            check=True,
+            text=True,
+        )
         version, path = done.stdout.splitlines()
-        found = Interpreter(tuple(map(int, version.split()[1:])), path)
+        interpreter = Interpreter(tuple(map(int, version.split()[1:])), path)
     except (OSError, ValueError, subprocess.SubprocessError):
         return None
-    return found if found.version >= OLDEST_PYTHON else None
+    return interpreter if interpreter.version >= OLDEST_PYTHON else None

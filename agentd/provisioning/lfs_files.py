@@ -77,7 +77,7 @@ def _patterns(text: str) -> list[str]:
 def _fetch_settings(
     repository: str, settings: Mapping[str, str], log: BuildLog, allowed: Sequence[str]
 ) -> dict[str, str]:
-    """Return the settings of `.lfsconfig` that git-lfs gets; its server is checked like a submodule."""
+    """Return the settings of `.lfsconfig` for git-lfs; its server is checked like a submodule."""
     passed = {key: settings[key] for key in _SELECTION if key in settings}
     if named := settings.get("lfs.url") or settings.get("remote.origin.lfsurl"):
         server = submodule_url(named, repository)

@@ -1,4 +1,4 @@
-"""Give the packages that are imported from a checkout what an installation would: metadata and scripts."""
+"""Give packages imported from a checkout what an installation would: metadata and scripts."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def placeholder(folder: Path, name: str, package: LocalProject) -> Path:
 
 
 def write_metadata(site: Path, packages: Mapping[str, LocalProject]) -> None:
-    """Replace the placeholders in an environment with the versions and entry points of these packages."""
+    """Replace an environment's placeholders with the versions and entry points of `packages`."""
     for mark in list(site.glob(f"*.dist-info/{_MARK}")):
         shutil.rmtree(mark.parent)
     present = {name_in(folder.name.partition("-")[0]) for folder in site.glob("*.dist-info")}
@@ -77,7 +77,7 @@ def is_installed_from(site: Path, folder: Path) -> bool:
 
 
 def add_module_finder(site: Path) -> None:
-    """Let packages that are imported from the checkout find the modules that their build has made."""
+    """Let packages that are imported from the checkout find the modules that their build made."""
     shutil.copyfile(Path(__file__).with_name("built_modules.py"), site / "_flowctl_built.py")
     (site / "_flowctl_built.pth").write_text("import _flowctl_built; _flowctl_built.install()\n")
 

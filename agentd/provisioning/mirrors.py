@@ -96,7 +96,7 @@ class Mirror:
         build_once(folder, lambda work: self.write_tree(commit, work), clock=clock)
 
     def write_tree(self, commit: str, work: Path) -> None:
-        """Write the files of a commit into a folder, without submodules and the content of Git LFS."""
+        """Write the files of a commit into a folder, without submodules and Git LFS content."""
         with self._index_of(commit, work) as env:
             tree = self._local(["write-tree"], env).strip()
             expected_tree = self._local(["rev-parse", "--verify", f"{commit}^{{tree}}"]).strip()
@@ -141,7 +141,7 @@ class Mirror:
         return self.folder / "lfs" / "objects" / digest[:2] / digest[2:4] / digest
 
     def settings_in(self, commit: str, file: str) -> list[tuple[str, str]]:
-        """Return the keys and values in a file of a commit that has the format of git's settings."""
+        """Return the keys and values in a file of a commit, in the format of git's settings."""
         if file not in self._entries(commit, [file]):
             return []
         listing = ["config", "--blob", f"{commit}:{file}", "--list", "-z"]
@@ -225,33 +225,33 @@ class Mirror:
             return ""
 
     def _local(
-        self, words: Sequence[str], env: dict[str, str] | None = None, *, is_logged: bool = True
+        self, arguments: Sequence[str], env: dict[str, str] | None = None, *, is_logged: bool = True
     ) -> str:
-        command = ["--git-dir", str(self.folder), *words]
-        return self._run(command, f"git {words[0]}", env=env, is_logged=is_logged)
+        command = ["--git-dir", str(self.folder), *arguments]
+        return self._run(command, f"git {arguments[0]}", env=env, is_logged=is_logged)
 
     def _remote(
-        self, words: Sequence[str], timeout: float, more: Mapping[str, str] | None = None
+        self, arguments: Sequence[str], timeout: float, more: Mapping[str, str] | None = None
     ) -> str:
         settings = {**self._settings, **(more or {})}
         if self._secret_url:
             settings[f"url.{self._secret_url}.insteadOf"] = self._url
         env = git_settings(settings)
-        command = ["--git-dir", str(self.folder), *words]
-        return self._run(command, f"git {words[0]} of {self._url}", timeout=timeout, env=env)
+        command = ["--git-dir", str(self.folder), *arguments]
+        return self._run(command, f"git {arguments[0]} of {self._url}", timeout=timeout, env=env)
 
     def _run(
         self,
-        words: Sequence[str],
+        arguments: Sequence[str],
         what: str,
         *,
         timeout: float = LOCAL_SECONDS,
         env: dict[str, str] | None = None,
         is_logged: bool = True,
     ) -> str:
-        command = ["git", *_FLAGS, *words]
+        command = ["git", *_FLAGS, *arguments]
         guarded = _environment(self._url) | (env or {})
-        shown = ["git", *words]
+        shown = ["git", *arguments]
         return run(
             command,
             what,

@@ -1,4 +1,4 @@
-"""What an environment is made of: the `requirements` of a processor, and the dependencies of its code."""
+"""What an environment contains: a processor's `requirements` and its code's dependencies."""
 
 from __future__ import annotations
 
@@ -106,47 +106,60 @@ class CodePackages:
         return other, note
 
     def packages(self, lines: Sequence[str], python: str, allowed: Sequence[str]) -> Packages:
-        """Return the packages for a version of Python, with the requirements `lines` of the processor.
+        """Return the packages for a version of Python, with the processor's requirement `lines`.
 
         Raises:
             InvalidInput: a file of the code is invalid.
             BuildFailed: a path or a secret does not exist, or this host does not allow a package.
         """
         source = self._source
-        own = locate_packages(lines, self._code, self._cache, self._log)
-        found = detect.read_dependencies(source, self._read, python)
+        located = locate_packages(lines, self._code, self._cache, self._log)
+        dependencies = detect.read_dependencies(source, self._read, python)
         project = Project(
-            self._checkout, found, normal(source.extras), normal(source.groups), allowed
+            self._checkout, dependencies, normal(source.extras), normal(source.groups), allowed
         )
-        variables = self._variables(found, own, is_needed=bool(own) or project.needs_tool)
+        variables = self._variables(
+            dependencies, located, is_needed=bool(located) or project.needs_tool
+        )
         if allowed:
-            self._check_allowed(found, variables, allowed)
-        for line in (*found.warnings, found.outdated, found.file and f"dependencies: {found.file}"):
+            self._check_allowed(dependencies, variables, allowed)
+        for line in (
+            *dependencies.warnings,
+            dependencies.outdated,
+            dependencies.file and f"dependencies: {dependencies.file}",
+        ):
             if line:
                 self._log.write(line)
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
-        if project.needs_tool or found.imported or (own and found.uv_folder):
+        if project.needs_tool or dependencies.imported or (located and dependencies.uv_folder):
             inputs.append(self._digest(project))
-        inputs += [package.scripts for package in found.imported.values() if package.scripts]
+        inputs += [package.scripts for package in dependencies.imported.values() if package.scripts]
         inputs += variables.identity()
         owner = self._network if variables.has_login else ""
         if owner:
             inputs.append(owner)
-        folders = (inside(self._checkout, folder, self._log) for folder in found.folders)
+        folders = (inside(self._checkout, folder, self._log) for folder in dependencies.folders)
         paths = [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
-        return Packages(project, own, variables, tuple(dict.fromkeys(paths)), tuple(inputs), owner)
+        return Packages(
+            project, located, variables, tuple(dict.fromkeys(paths)), tuple(inputs), owner
+        )
 
     def _variables(
-        self, found: Dependencies, own: Sequence[str], *, is_needed: bool
+        self, dependencies: Dependencies, located: Sequence[str], *, is_needed: bool
     ) -> BuildVariables:
         """Return the variables of the build, and keep all passwords out of its log."""
-        lines = [*own, *(line.text for lines in found.lines.values() for line in lines)]
+        lines = [*located, *(line.text for lines in dependencies.lines.values() for line in lines)]
         try:
             variables = BuildVariables(self._read_variables if is_needed else no_variables, lines)
         except (Refused, Misconfigured) as error:
             raise BuildFailed(error.message, remedy=error.remedy) from error
-        named = (*own, *found.requirements, *found.constraints, *found.addresses)
+        named = (
+            *located,
+            *dependencies.requirements,
+            *dependencies.constraints,
+            *dependencies.addresses,
+        )
         words = " ".join([*named, *tool_environment().values()]).split()
         self._log.hide([secret for word in words if "://" in word for secret in passwords(word)])
         self._log.hide(list(variables.secrets()))
@@ -157,17 +170,17 @@ class CodePackages:
         return variables
 
     def _check_allowed(
-        self, found: Dependencies, variables: BuildVariables, allowed: Sequence[str]
+        self, dependencies: Dependencies, variables: BuildVariables, allowed: Sequence[str]
     ) -> None:
         """Check what the files name, with the values that the tools insert."""
 
         def read(path: str) -> str | None:
             text = self._read(path)
-            return variables.expanded(text) if text and path in found.lines else text
+            return variables.expanded(text) if text and path in dependencies.lines else text
 
-        seen = detect.read_dependencies(self._source, read, found.python)
-        addresses = [*seen.addresses, *variables.indexes()]
-        check_packages([*seen.requirements, *seen.constraints], addresses, allowed)
+        expanded = detect.read_dependencies(self._source, read, dependencies.python)
+        addresses = [*expanded.addresses, *variables.indexes()]
+        check_packages([*expanded.requirements, *expanded.constraints], addresses, allowed)
 
     def _read(self, path: str) -> str | None:
         file = (self._checkout / path).resolve()
@@ -175,21 +188,23 @@ class CodePackages:
         return texts.decode(file.read_bytes(), path) if is_there else None
 
     def _digest(self, project: Project) -> str:
-        """Return a digest of everything that the tool reads, and of what is checked while it runs."""
-        found = project.found
-        lines = {file: [line.text for line in lines] for file, lines in found.lines.items()}
-        selection = (found.tool.value, found.project, project.extras, project.groups)
-        allowed = tuple(project.allowed) if found.is_locked else ()
-        digest = hashlib.sha256(repr((selection, found.settings, lines, allowed)).encode())
-        may_find_files = project.needs_tool or found.uv_folder
-        for file in _source_files(self._checkout, skipped=()) if may_find_files else ():
-            if file.name.endswith(_DISTRIBUTIONS):
-                digest.update(bytes(file.relative_to(self._checkout)) + file.read_bytes())
-        for path in sorted({*found.installed, *found.compiled, *found.dynamic}):
-            digest.update(b"\0".join(self._built_contents(path, found)))
+        """Return a digest of all that the tool reads, and of what is checked while it runs."""
+        dependencies = project.found
+        lines = {file: [line.text for line in lines] for file, lines in dependencies.lines.items()}
+        selection = (dependencies.tool.value, dependencies.project, project.extras, project.groups)
+        allowed = tuple(project.allowed) if dependencies.is_locked else ()
+        digest = hashlib.sha256(repr((selection, dependencies.settings, lines, allowed)).encode())
+        if project.needs_tool or dependencies.uv_folder:  # the tool may find files
+            for file in _source_files(self._checkout, skipped=()):
+                if file.name.endswith(_DISTRIBUTIONS):
+                    digest.update(bytes(file.relative_to(self._checkout)) + file.read_bytes())
+        for path in sorted(
+            {*dependencies.installed, *dependencies.compiled, *dependencies.dynamic}
+        ):
+            digest.update(b"\0".join(self._built_contents(path, dependencies)))
         return digest.hexdigest()
 
-    def _built_contents(self, path: str, found: Dependencies) -> Iterator[bytes]:
+    def _built_contents(self, path: str, dependencies: Dependencies) -> Iterator[bytes]:
         """Yield what decides the result of building a folder or an archive."""
         place = inside(self._checkout, path, self._log)
         if not place.exists():
@@ -200,11 +215,11 @@ class CodePackages:
         files = (place / name for name in _DECLARATIONS)
         declarations = b"\0".join(file.read_bytes() for file in files if file.is_file())
         yield declarations
-        is_imported = Path(found.home).is_relative_to(path)
+        is_imported = Path(dependencies.home).is_relative_to(path)
         for file in _source_files(place, skipped=BUILD_FOLDERS):
             if _lists_packages(file.relative_to(place), declarations):
                 yield file.read_bytes()
-            if path in found.compiled or file.suffix.lower() in _NATIVE:
+            if path in dependencies.compiled or file.suffix.lower() in _NATIVE:
                 yield bytes(file.relative_to(place))
                 content = file.read_bytes()
                 if not (is_imported and _is_plain_module(file, content)):
@@ -212,7 +227,7 @@ class CodePackages:
 
 
 def _lists_packages(file: Path, declarations: bytes) -> bool:
-    """Return whether a build may read dependencies from a file: by its usual name, or because it names the file."""
+    """Return whether a build may read dependencies from a file with a usual or declared name."""
     is_named = file.parts[0].startswith("requirements") or os.fsencode(file.name) in declarations
     return is_named and file.suffix in _LISTS
 

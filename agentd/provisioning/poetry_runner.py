@@ -1,7 +1,8 @@
 """Runs `poetry install` without some packages, for which Poetry has no option.
 
-This file is a program for the interpreter of Poetry: `JOB ARGUMENT...`. The JSON file `JOB` has the names
-that are `skipped`. The packages that Poetry selects are written to `JOB.out`, as entries of a pylock.toml.
+This file is a program for the interpreter of Poetry: `JOB ARGUMENT...`. The JSON file `JOB` has the
+names that are `skipped`. The packages that Poetry selects are written to `JOB.out`, as entries of a
+pylock.toml.
 """
 
 from __future__ import annotations
@@ -45,12 +46,12 @@ def run(job: Path) -> int:
 
     def calculate(transaction: Any, *arguments: Any, **options: Any) -> list[Any]:
         operations = calculate_all(transaction, *arguments, **options)
-        operations = [item for item in operations if item.job_type != "uninstall"]
-        for operation in (item for item in operations if not item.skipped):
+        operations = [step for step in operations if step.job_type != "uninstall"]
+        for operation in (step for step in operations if not step.skipped):
             selected[operation.package.name] = describe(operation.package, pool)
             operation.package.develop = False  # it would point into the folder of the build
         Path(f"{job}.out").write_text(json.dumps(list(selected.values())))
-        return [item for item in operations if item.package.name not in skipped]
+        return [step for step in operations if step.package.name not in skipped]
 
     def execute(executor: Any, operation: Any) -> Any:
         try:
@@ -65,7 +66,8 @@ def run(job: Path) -> int:
 
     Transaction.calculate_operations = calculate
     Executor._do_execute_operation = execute  # noqa: SLF001
-    # `plan` refuses a lock file that fails pyproject.toml; code that is applied must stay buildable.
+    # `plan` refuses a lock file that fails pyproject.toml; code that is applied must stay
+    # buildable.
     Locker.is_fresh = lambda _locker: True
     return int(main())
 

@@ -56,10 +56,14 @@ class Project:
     @property
     def needs_tool(self) -> bool:
         """Whether there may be anything to install."""
-        found = self.found
-        has_lines = any(line.is_requirement for lines in found.lines.values() for line in lines)
+        dependencies = self.found
+        has_lines = any(
+            line.is_requirement for lines in dependencies.lines.values() for line in lines
+        )
         return (
-            has_lines or bool(found.compiled) or found.tool in (Tool.UV, Tool.POETRY, Tool.PYLOCK)
+            has_lines
+            or bool(dependencies.compiled)
+            or dependencies.tool in (Tool.UV, Tool.POETRY, Tool.PYLOCK)
         )
 
 
@@ -70,7 +74,7 @@ class ProjectInstallation:
         self, project: Project, tools: Installers, variables: BuildVariables, work: Path
     ) -> None:
         self._project = project
-        self._found = project.found
+        self._dependencies = project.found
         self._tools = tools
         self._variables = variables
         self._work = work
@@ -81,27 +85,27 @@ class ProjectInstallation:
     def run(self) -> None:
         """Install the packages, except those that are imported from the checkout."""
         self._make_copy()
-        if self._found.tool is Tool.UV:
+        if self._dependencies.tool is Tool.UV:
             self._with_uv()
-        elif self._found.tool is Tool.POETRY:
+        elif self._dependencies.tool is Tool.POETRY:
             self._with_poetry()
-        elif self._found.tool is Tool.PYLOCK:
+        elif self._dependencies.tool is Tool.PYLOCK:
             self._with_pylock()
         else:
             self._with_requirements()
         self._build_own_extensions()
 
     def add(self, requirements: Sequence[str], arguments: Sequence[str]) -> None:
-        """Install further requirements, which `arguments` name, as the project gets its own packages."""
-        found = self._found
+        """Install further requirements, which `arguments` name, like the project's own packages."""
+        dependencies = self._dependencies
         arguments = [*self._constraints(requirements), *arguments]
-        has_indexes = bool(found.index or found.extra_indexes)
-        if found.uv_folder or (has_indexes and self._uses_uv()):
+        has_indexes = bool(dependencies.index or dependencies.extra_indexes)
+        if dependencies.uv_folder or (has_indexes and self._uses_uv()):
             self._make_copy()
             self._uv_install(arguments, self._copy)
         elif has_indexes:
-            indexes = [f"--index-url={found.index}"] if found.index else []
-            indexes += [f"--extra-index-url={url}" for url in found.extra_indexes]
+            indexes = [f"--index-url={dependencies.index}"] if dependencies.index else []
+            indexes += [f"--extra-index-url={url}" for url in dependencies.extra_indexes]
             # In a file, so that no login appears among the arguments of a process.
             file = self._write("indexes.txt", list(map(self._variables.renamed, indexes)))
             self._tools.pip_install(["-r", file, *_without_refresh(arguments)])
@@ -111,13 +115,13 @@ class ProjectInstallation:
             self._tools.pip_install(_without_refresh(arguments))
 
     def _constraints(self, requirements: Sequence[str]) -> list[str]:
-        """Return the options that apply the constraints of the project to what `requirements` need."""
+        """Return the options that apply the project's constraints to what `requirements` need."""
         if any("--hash=" in line for line in requirements):
             return []  # they pin every package
         named = set(map(name_in, requirements))
         lines = [
             self._variables.renamed(line)
-            for line in self._found.constraints
+            for line in self._dependencies.constraints
             if name_in(line) not in named
         ]
         return ["-c", self._write("constraints.txt", lines)] if lines else []
@@ -126,24 +130,26 @@ class ProjectInstallation:
         if self._copy.exists():
             return
         shutil.copytree(self._project.checkout, self._copy, symlinks=True)
-        for folder in {".", self._found.top} if self._found.file or self._found.uv_folder else ():
+        if not (self._dependencies.file or self._dependencies.uv_folder):
+            return
+        for folder in {".", self._dependencies.top}:
             self._edit(pyproject.file_in(folder), lambda table: _allow(dig(table, "tool", "uv")))
             self._edit(posixpath.normpath(f"{folder}/uv.toml"), _allow)
 
     def _uses_uv(self) -> bool:
         """Return whether uv, and not pip, installs the lists of packages of this project."""
-        found = self._found
+        dependencies = self._dependencies
         tools = self._tools
-        is_faster = found.tool is Tool.ANY and tools.prefers_uv
-        is_of_host = tools.requires_uv and not found.index
-        return is_faster or is_of_host or found.tool not in (Tool.PIP, Tool.ANY)
+        is_faster = dependencies.tool is Tool.ANY and tools.prefers_uv
+        is_of_host = tools.requires_uv and not dependencies.index
+        return is_faster or is_of_host or dependencies.tool not in (Tool.PIP, Tool.ANY)
 
     def _with_uv(self) -> None:
         tools = self._tools
-        top = self._path(self._found.top)
+        top = self._path(self._dependencies.top)
         variables = self._prepare_uv()
         common = ["--python", tools.python, "--no-python-downloads", "--no-progress"]
-        if not self._found.is_locked:
+        if not self._dependencies.is_locked:
             (top / "uv.lock").unlink(missing_ok=True)
             tools.run([tools.uv, "lock", *common], _RESOLVING, variables, top)
         common += ["--frozen", "--no-default-groups", *self._uv_selection()]
@@ -157,39 +163,41 @@ class ProjectInstallation:
 
     def _prepare_uv(self) -> dict[str, str]:
         """Change the settings of uv in the copy, and return its variables."""
-        found = self._found
+        dependencies = self._dependencies
         host = self._tools.settings
-        file = pyproject.file_in(found.top)
-        config = posixpath.normpath(f"{found.top}/uv.toml")
+        file = pyproject.file_in(dependencies.top)
+        config = posixpath.normpath(f"{dependencies.top}/uv.toml")
 
         def exclude_skipped(table: dict[str, Any]) -> None:
             settings = table.setdefault("tool", {}).setdefault("uv", {})
-            settings.setdefault("exclude-dependencies", []).extend(sorted(found.skipped))
+            settings.setdefault("exclude-dependencies", []).extend(sorted(dependencies.skipped))
 
-        if not found.is_locked:
+        if not dependencies.is_locked:
             self._edit(file, exclude_skipped)
         variables = {**host.connection(), "UV_PROJECT_ENVIRONMENT": str(self._tools.folder)}
-        own = found.table(config) or dig(found.table(file), "tool", "uv")
-        if host.mirror and not (default_index(own) or host.has_uv_project_index):
+        uv_settings = dependencies.table(config) or dig(dependencies.table(file), "tool", "uv")
+        if host.mirror and not (default_index(uv_settings) or host.has_uv_project_index):
             variables["UV_DEFAULT_INDEX"] = host.mirror
         return variables
 
     def _uv_selection(self) -> list[str]:
-        found = self._found
+        dependencies = self._dependencies
         options = [f"--extra={extra}" for extra in self._project.extras]
         options += [f"--group={group}" for group in self._project.groups]
-        name = pyproject.own_name(found.table(pyproject.file_in(found.project)))
-        return [*options, f"--package={name}"] if found.project != found.top else options
+        name = pyproject.own_name(dependencies.table(pyproject.file_in(dependencies.project)))
+        return (
+            [*options, f"--package={name}"] if dependencies.project != dependencies.top else options
+        )
 
     def _with_poetry(self) -> None:
-        found = self._found
-        if not found.is_locked:
-            self._edit(pyproject.file_in(found.top), self._prepare_poetry)
-            (self._path(found.top) / "poetry.lock").unlink(missing_ok=True)
+        dependencies = self._dependencies
+        if not dependencies.is_locked:
+            self._edit(pyproject.file_in(dependencies.top), self._prepare_poetry)
+            (self._path(dependencies.top) / "poetry.lock").unlink(missing_ok=True)
         install = ["install", "--no-root", f"--only={','.join(['main', *self._project.groups])}"]
         install += [f"--extras={extra}" for extra in self._project.extras]
-        skipped = sorted({*found.skipped, *found.imported})
-        if found.is_locked and (self._project.allowed or self._tools.settings.replaces_pypi):
+        skipped = sorted({*dependencies.skipped, *dependencies.imported})
+        if dependencies.is_locked and (self._project.allowed or self._tools.settings.replaces_pypi):
             selected = self._run_poetry([*install, "--dry-run"], _READING, skipped)
             skipped = self._begin(selected)
             if selected.keys() <= {*skipped}:
@@ -197,10 +205,14 @@ class ProjectInstallation:
         self._run_poetry([*install, "--compile"], INSTALLING, skipped)
 
     def _prepare_poetry(self, table: dict[str, Any]) -> None:
-        """Remove the skipped packages from a pyproject.toml, and let the index of the host replace PyPI."""
-        skipped = self._found.skipped
-        for items in pyproject.standard_lists(table):
-            items[:] = [item for item in items if name_in(str(item)) not in skipped]
+        """Remove skipped packages from a pyproject.toml, and let the host's index replace PyPI."""
+        skipped = self._dependencies.skipped
+        for requirements in pyproject.standard_lists(table):
+            requirements[:] = [
+                requirement
+                for requirement in requirements
+                if name_in(str(requirement)) not in skipped
+            ]
         for named in pyproject.poetry_lists(table):
             for name in [name for name in named if canonicalize_name(name) in skipped]:
                 del named[name]
@@ -212,14 +224,14 @@ class ProjectInstallation:
     def _run_poetry(
         self, arguments: Sequence[str], what: str, skipped: Sequence[str]
     ) -> dict[str, Table]:
-        """Run a command of Poetry for the new environment, and return the packages that it selects."""
+        """Run a command of Poetry for the new environment; return the packages that it selects."""
         tools = self._tools
         job = self._work / "poetry.json"
         job.write_text(json.dumps({"skipped": skipped}))
         runner = shutil.copy(POETRY_RUNNER, self._work)
         command = [tools.poetry_python, "-I", str(runner), str(job), *arguments]
         variables = {**tools.settings.connection(), "VIRTUAL_ENV": str(tools.folder)}
-        top = self._path(self._found.top)
+        top = self._path(self._dependencies.top)
         listing = Path(f"{job}.out")
         try:
             tools.run([*command, "--no-interaction", "--no-ansi"], what, variables, top)
@@ -230,8 +242,8 @@ class ProjectInstallation:
         return self._select(json.loads(listing.read_bytes()))
 
     def _with_pylock(self) -> None:
-        found = self._found
-        lock = found.table(found.file)
+        dependencies = self._dependencies
+        lock = dependencies.table(dependencies.file)
         groups = (*self._project.groups, *map(canonicalize_name, lock.get("default-groups", ())))
         selected = self._select(lock.get("packages", ()), groups)
         skipped = self._begin(selected)
@@ -244,24 +256,29 @@ class ProjectInstallation:
         for package in rest:
             package.get("directory", {}).pop("editable", None)
         if rest:
-            self._edit(found.file, lambda table: table.update(packages=rest))
-            self._tools.uv_install(["-r", str(self._path(found.file))], self._path(found.top))
+            self._edit(dependencies.file, lambda table: table.update(packages=rest))
+            self._tools.uv_install(
+                ["-r", str(self._path(dependencies.file))], self._path(dependencies.top)
+            )
 
     def _select(self, packages: Sequence[Table], groups: Sequence[str] = ()) -> dict[str, Table]:
         """Return the entries of a pylock.toml that apply to the interpreter, by name."""
         return {
             canonicalize_name(package["name"]): package
             for package in packages
-            if self._found.applies(package.get("marker", ""), self._project.extras, groups)
-            and canonicalize_name(package["name"]) not in self._found.skipped
+            if self._dependencies.applies(package.get("marker", ""), self._project.extras, groups)
+            and canonicalize_name(package["name"]) not in self._dependencies.skipped
         }
 
     def _begin(self, selected: dict[str, Table]) -> list[str]:
-        """Check the packages, and install those of PyPI if the host replaces that; return what the tool skips."""
-        found = self._found
-        if found.is_locked:
+        """Check the packages, and install those of PyPI if the host replaces that.
+
+        Return the packages that the tool must skip.
+        """
+        dependencies = self._dependencies
+        if dependencies.is_locked:
             check_locked(
-                selected.values(), self._path(found.top), self._copy, self._project.allowed
+                selected.values(), self._path(dependencies.top), self._copy, self._project.allowed
             )
         self.origins = _indexes(selected)
         public = [name for name, index in self.origins.items() if is_pypi(index)]
@@ -272,44 +289,49 @@ class ProjectInstallation:
         for has_hash in (True, False):  # pip refuses lines with and without hashes in one file
             if lines := [line for line in pins if ("--hash=" in line) == has_hash]:
                 self._tools.install(["--no-deps", "-r", self._write("mirrored.txt", lines)])
-        imported = [name for name in found.imported if "directory" in selected.get(name, {})]
-        return sorted({*found.skipped, *imported, *mirrored})
+        imported = [name for name in dependencies.imported if "directory" in selected.get(name, {})]
+        return sorted({*dependencies.skipped, *imported, *mirrored})
 
     def _with_requirements(self) -> None:
         """Install the lines with hashes, and then the others: pip refuses to mix them."""
-        found = self._found
+        dependencies = self._dependencies
         tools = self._tools
-        lines = [line for lines in found.lines.values() for line in lines if line.is_requirement]
+        lines = [
+            line for lines in dependencies.lines.values() for line in lines if line.is_requirement
+        ]
         is_uv = self._uses_uv()
         install = self._uv_install if is_uv else tools.pip_install
-        if lines and found.tool in (Tool.PIP, Tool.UV_PIP):
+        if lines and dependencies.tool in (Tool.PIP, Tool.UV_PIP):
             tools.add_seed_packages()
-        main = GENERATED if GENERATED in found.lines else found.file
+        main = GENERATED if GENERATED in dependencies.lines else dependencies.file
         for has_hash in sorted({line.has_hash for line in lines}, reverse=True):
-            for file in found.lines:
+            for file in dependencies.lines:
                 self._write_requirements(file, has_hash=has_hash)
             options = ["--no-deps"] if has_hash else self._local_options(is_uv=is_uv)
             install([*options, "-r", str(self._path(main))], self._copy)
 
     def _uv_install(self, arguments: Sequence[str], cwd: Path) -> None:
-        folder = self._found.uv_folder
-        if folder and project_indexes.uv_places(self._found, folder):
+        folder = self._dependencies.uv_folder
+        if folder and project_indexes.uv_places(self._dependencies, folder):
             self._install_by_settings(arguments)
             return
-        index = self._variables.expanded(self._found.index)
-        extras = [self._variables.expanded(url) for url in self._found.extra_indexes]
+        index = self._variables.expanded(self._dependencies.index)
+        extras = [self._variables.expanded(url) for url in self._dependencies.extra_indexes]
         cwd = self._path(folder) if folder else cwd
         self._tools.uv_install(arguments, cwd, index=index, extra_indexes=extras)
 
     def _install_by_settings(self, arguments: Sequence[str]) -> None:
-        """Let `uv pip` read the settings of the project; as for its lock files, the host only replaces PyPI."""
-        found = self._found
+        """Let `uv pip` read the settings of the project.
+
+        As for its lock files, the host only replaces PyPI.
+        """
+        dependencies = self._dependencies
         host = self._tools.settings
-        folder = found.uv_folder
+        folder = dependencies.uv_folder
         variables = host.connection()
-        places = project_indexes.uv_places(found, folder)
-        if found.index:
-            variables["UV_DEFAULT_INDEX"] = self._variables.expanded(found.index)
+        places = project_indexes.uv_places(dependencies, folder)
+        if dependencies.index:
+            variables["UV_DEFAULT_INDEX"] = self._variables.expanded(dependencies.index)
         elif host.mirror and not (default_index(places) or host.has_uv_project_index):
             variables["UV_DEFAULT_INDEX"] = host.mirror
         self._tools.run_uv_pip(arguments, variables, self._path(folder))
@@ -322,20 +344,23 @@ class ProjectInstallation:
                 return line.has_hash == has_hash
             return has_hash or line.text != "--require-hashes"
 
-        kept = {line.number: line.text for line in self._found.lines[file] if is_kept(line)}
+        kept = {line.number: line.text for line in self._dependencies.lines[file] if is_kept(line)}
         numbers = range(1, max(kept, default=0) + 1)
         text = "".join(f"{kept.get(number, '')}\n" for number in numbers)
-        if self._found.uv_folder not in ("", "."):  # paths start at the top, but uv runs there
+        # Paths start at the top, but uv runs in its folder.
+        if self._dependencies.uv_folder not in ("", "."):
             text = re.sub(r"(?m)(?:^|(?<=\s))\./", lambda _: f"{self._copy}/", text)
         self._path(file).write_text(self._variables.renamed(self._located(text)), "utf-8")
 
     def _local_options(self, *, is_uv: bool) -> list[str]:
-        """Return the options that keep the installer from searching an index for local packages and flowctl."""
-        found = self._found
-        packages = {name: item for name, item in found.imported.items() if item.is_required}
+        """Return the options that prevent a search in an index for local packages and flowctl."""
+        dependencies = self._dependencies
+        packages = {
+            name: local for name, local in dependencies.imported.items() if local.is_required
+        }
         options = []
         if is_uv:
-            options += ["--excludes", self._write("excludes.txt", sorted(found.skipped))]
+            options += ["--excludes", self._write("excludes.txt", sorted(dependencies.skipped))]
         else:
             packages |= dict.fromkeys(OWN_NAMES, LocalProject(_own_version(), ""))
         for name, package in packages.items():
@@ -354,10 +379,10 @@ class ProjectInstallation:
         return text.replace(PROJECT_URL, self._copy.as_uri())
 
     def _build_own_extensions(self) -> None:
-        """Build the package that contains the code, which tools may leave out, if it has extension modules."""
+        """Build the code's own package if it has extension modules; tools may leave it out."""
         site = self._tools.site_packages
-        for folder in self._found.compiled:
-            if Path(self._found.home).is_relative_to(folder):
+        for folder in self._dependencies.compiled:
+            if Path(self._dependencies.home).is_relative_to(folder):
                 if not local_packages.is_installed_from(site, self._path(folder)):
                     self._tools.install(["--no-deps", str(self._path(folder))])
                 local_packages.add_module_finder(site)
@@ -387,8 +412,8 @@ def _allow(settings: dict[str, Any]) -> None:
 
 
 def _without_refresh(arguments: Sequence[str]) -> list[str]:
-    """Return the arguments for pip, which builds local packages anew in any case."""
-    return [word for word in arguments if not word.startswith("--refresh")]
+    """Return the arguments for pip, which builds local packages again in any case."""
+    return [argument for argument in arguments if not argument.startswith("--refresh")]
 
 
 def _indexes(selected: dict[str, Table]) -> dict[str, str]:

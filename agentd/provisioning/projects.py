@@ -18,13 +18,13 @@ from flowctl.system.files import write_project_file
 SUFFIX = "-project"
 """Ends the name of each checkout of a project."""
 _latest: dict[str, Path] = {}
-"""The last checkout of each project, from which the next one takes the files that did not change."""
+"""The last checkout of each project, from which the next one takes the unchanged files."""
 
 
 def check_out(
     source: Source, read: ReadBlobs, place: Callable[[str], Path], log: BuildLog, clock: Clock
 ) -> Path:
-    """Return the folder with the files of the snapshot of a source; `place` returns it for its name.
+    """Return the folder with the files of a source's snapshot; `place` maps its name to it.
 
     Raises:
         BuildFailed: it cannot be read, or is invalid.

@@ -46,9 +46,10 @@ def fetch_code(
     read: ReadBlobs = lambda _digests: {},
     place: Callable[[str], Path] | None = None,
 ) -> Code:
-    """Fetch the code of `source` to this host; submodules must be in `allowed` if that is not empty.
+    """Fetch the code of `source` to this host; submodules must be in `allowed`, unless empty.
 
-    `read` returns the files of uploaded projects, and `place` the folder for the name of a checkout.
+    `read` returns the files of uploaded projects, and `place` the folder for the name of a
+    checkout.
 
     Raises:
         BuildFailed: it cannot be fetched.

@@ -1,4 +1,4 @@
-"""Check out a commit with its submodules, each at its pinned commit, and with its files in Git LFS."""
+"""Check out a commit with its submodules, each at its pinned commit, and its Git LFS files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ def check_out(
     clock: Clock,
     allowed: Sequence[str] = (),
 ) -> Path:
-    """Return the folder with the files of a commit and of its submodules; `place` returns it for its name.
+    """Return the folder with the files of a commit and of its submodules.
+
+    `place` returns that folder for its name.
 
     Raises:
         SourceRefused: there are `allowed` sources, and a submodule is none of them.

@@ -145,14 +145,14 @@ class Builders:
 
         Those of deployments that are not in `present` are forgotten.
         """
-        found = []
+        changed = []
         for key, (command, before) in list(self._failed.items()):
             if key not in present:
                 del self._failed[key]
             elif build_inputs(command.assignment.processor.spec) != before:
                 del self._failed[key]
-                found.append(BuildInputsChanged(key, command.version))
-        return found
+                changed.append(BuildInputsChanged(key, command.version))
+        return changed
 
     def prune(self, keep: set[str]) -> None:
         """Remove unused environments in a separate thread."""

@@ -104,7 +104,7 @@ class IdleQueues:
             self._work.put(partial(self._report, keys))
 
     def _report(self, keys: Iterable[Key]) -> None:
-        """Report deployments once their message is back, or their workers could get later ones first."""
+        """Report deployments once their message is back, or workers could get later ones first."""
         with suppress(FlowError):  # without a broker, no worker gets any
             self._subscription.flush()
         for key in keys:

@@ -1,4 +1,4 @@
-"""Starts workers by a fork of a process that has imported their modules; see `worker/preloaded.py`."""
+"""Forks workers from a process that has imported their modules; see `worker/preloaded.py`."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class SpareWorker(NamedTuple):
     line: socket.socket
 
     def has_ended(self) -> bool:
-        """Return whether the process is gone; it sends nothing, so that is the only news on its line."""
+        """Return whether the process is gone; it sends nothing, so its socket reports only that."""
         try:
             self.line.recv(1, socket.MSG_DONTWAIT)
         except OSError as error:
@@ -81,14 +81,16 @@ class PreloadedProcess:
         self._installed = _installation()
 
     def prepare(self) -> None:
-        """Start the process if it does not run, or if flowctl was installed again since its start."""
+        """Start the process if it does not run, or if flowctl was reinstalled since its start."""
         installed = _installation()
         if self._process and self._process.poll() is None and installed == self._installed:
             return
         if self._started_at + RETRY_AFTER > _now() and not self._is_ready:
             return
         self.close()
-        self._installed, self._started_at, self._is_ready = installed, _now(), False
+        self._installed = installed
+        self._started_at = _now()
+        self._is_ready = False
         try:
             self._start()
         except OSError as error:
@@ -193,7 +195,7 @@ def _installation() -> tuple[int, int] | None:
 
 
 class ForkedWorkers:
-    """Forks the workers of an agent, and keeps a spare one for the next message of an idle deployment."""
+    """Forks an agent's workers, and keeps a spare one for an idle deployment's next message."""
 
     def __init__(self, preloaded: PreloadedProcess, agent: str) -> None:
         self.preloaded = preloaded
@@ -208,7 +210,10 @@ class ForkedWorkers:
         self.preloaded.prepare()
 
     def keep(self, python: str | None) -> None:
-        """Have a spare worker, whose executor runs on `python` if that is not empty; with None, have none."""
+        """Have a spare worker, whose executor runs on `python` if that is not empty.
+
+        With None, have none.
+        """
         if self._spare and (self._spare.python != python or self._spare.has_ended()):
             self._spare.dismiss()
             self._spare = None

@@ -14,9 +14,10 @@ class WorkerNews:
         self._common: tuple[object, ...] = ()
 
     def concerned(self, read: AssignmentsRead, offered_gpus: object) -> set[Key] | None:
-        """Return the deployments for which anything has changed; None if that concerns all workers."""
+        """Return the deployments for which anything changed; None if that concerns all workers."""
         assignments = {
-            Key(mine.deployment.network, mine.deployment.name): mine for mine in read.assignments
+            Key(assignment.deployment.network, assignment.deployment.name): assignment
+            for assignment in read.assignments
         }
         are_gpus_reserved = any(map(_reserves_gpus, read.assignments))
         # Workers derive from the last two whether their executors may see GPUs.

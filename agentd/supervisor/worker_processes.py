@@ -101,7 +101,7 @@ class WorkerProcesses:
         environ: Mapping[str, str],
         preloaded: Sequence[str] = (),
     ) -> None:
-        """Take the program of a worker, and that of a process that forks workers, if there is one."""
+        """Take the program of a worker, and that of a process that forks workers, if any."""
         self.folder = agent_folder(settings.paths, agent)
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._agent = agent
@@ -177,14 +177,14 @@ class WorkerProcesses:
         )
 
     def prepare_starts(self) -> bool:
-        """Begin to import the modules of workers; return False while a start should wait for that."""
+        """Begin to import the modules of workers; return False while a start should wait."""
         if self._forks is None:
             return True
         self._forks.preloaded.prepare()
         return not self._forks.preloaded.is_loading()
 
     def start(self, command: StartWorker) -> Started | StartFailed:
-        """Start a worker; it is registered before it begins, and with its pid as soon as that is known."""
+        """Start a worker; it is registered before it begins, and with its pid once known."""
         spare = self._forks.take(command, self._log_path(command.name)) if self._forks else None
         entry = RegistryEntry(
             name=command.name,
@@ -274,7 +274,7 @@ class WorkerProcesses:
         return path
 
     def update_project(self, command: UpdateProject) -> None:
-        """Write other project files into the assignment file of a worker; if that fails, end the worker."""
+        """Write other project files into a worker's assignment file; on failure, end the worker."""
         if command.key not in self._processes:
             return
         name = self._processes[command.key].name
@@ -284,8 +284,10 @@ class WorkerProcesses:
         try:
             assignment = msgspec.structs.replace(
                 read_identity(str(path)),
-                paths=built.paths, commit=built.commit, generation=generation,
-            )  # fmt: skip
+                paths=built.paths,
+                commit=built.commit,
+                generation=generation,
+            )
             write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         except (OSError, Misconfigured) as error:
             _log.warning("worker %s is replaced: %s", name, error)
@@ -293,7 +295,7 @@ class WorkerProcesses:
         wakeup.notify(self._path(name, "bell"))
 
     def offer_canary(self, build: CanaryBuild) -> None:
-        """Write the environment of a canary into a file of its worker; if that fails, end the worker."""
+        """Write a canary's environment into a file of its worker; on failure, end the worker."""
         if process := self._processes.get(build.key):
             try:
                 content = msgspec.json.encode(build)
@@ -304,7 +306,7 @@ class WorkerProcesses:
             wakeup.notify(self._path(process.name, "bell"))
 
     def drain(self, key: Key) -> None:
-        """Tell a worker to finish its calls and exit."""
+        """Have a worker finish its calls and exit."""
         self._signal(key, signal.SIGTERM)
 
     def cut_short(self, key: Key) -> None:
@@ -349,8 +351,10 @@ class WorkerProcesses:
         if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
             _log.warning(
                 "deleting %s from the temporary folder of worker %s; tasks can keep files in $%s",
-                first_of(written), name, FILES_VARIABLE,
-            )  # fmt: skip
+                first_of(written),
+                name,
+                FILES_VARIABLE,
+            )
         shutil.rmtree(scratch, ignore_errors=True)
         remove_scratch(token)
         gpu_assignments.release_worker(self.folder, token)
@@ -359,7 +363,7 @@ class WorkerProcesses:
         self._registry.delete(name)
 
     def _remove_containers(self) -> None:
-        """Remove the containers of workers that have ended; call it only when all others are known."""
+        """Remove the containers of ended workers; call it only when all others are known."""
         remove_in_background(
             self._settings.paths.cache,
             self.folder,
@@ -377,7 +381,7 @@ class WorkerProcesses:
                 wakeup.notify(self._path(process.name, "bell"))
 
     def show_watching(self, *, is_watching: bool) -> None:
-        """Tell the workers whether they may leave it to this agent to watch the database."""
+        """Signal to the workers whether they may leave it to this agent to watch the database."""
         sign = agent_watch_sign(self.folder)
         with suppress(OSError):  # workers ignore a sign that is missing or old
             if is_watching:
@@ -415,16 +419,18 @@ class WorkerProcesses:
         return True
 
     def mark_stopping(self) -> None:
-        """Tell `flowctl down` that this agent has received a signal to stop, whoever sent it."""
+        """Signal to `flowctl down` that this agent has received a stop signal, from any sender."""
         with suppress(OSError):  # it must stop on a full disk, too
             self._stop_marker().touch()
 
     def _stop_marker(self) -> Path:
-        own = processes.identify(os.getpid())
-        return stop_marker(self._settings.paths, os.getpid(), str(own.started) if own else "")
+        identity = processes.identify(os.getpid())
+        return stop_marker(
+            self._settings.paths, os.getpid(), str(identity.started) if identity else ""
+        )
 
     def remove_heartbeat(self) -> None:
-        """Remove the heartbeat file and the other files of the agent: it and its workers have stopped on purpose."""
+        """Remove the agent's heartbeat and other files: it and its workers stopped on purpose."""
         self._heartbeat.unlink(missing_ok=True)
         self.wakeup_pipe.unlink(missing_ok=True)
         self._stop_marker().unlink(missing_ok=True)

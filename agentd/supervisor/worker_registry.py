@@ -21,7 +21,8 @@ from flowctl import decoding
 from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
-_ENDING, _IDLE = ".worker", ".idle"
+_ENDING = ".worker"
+_IDLE = ".idle"
 
 
 class RegistryEntry(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,7 +1,8 @@
 """System calls of Linux that not every build of Python has.
 
-Portable builds, such as those of conda and uv, are compiled for old systems and lack `os.pidfd_open`,
-`signal.pidfd_send_signal`, `os.P_PIDFD` and `os.memfd_create`, whatever the host can do.
+Portable builds, such as those of conda and uv, are compiled for old systems and lack
+`os.pidfd_open`, `signal.pidfd_send_signal`, `os.P_PIDFD` and `os.memfd_create`, whatever the host
+can do.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import os
 
 P_PIDFD = 3
 """The kind of ID with which `os.waitid` takes a pidfd."""
-_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
 """Numbers of system calls; the C library has functions for them only from glibc 2.36 on."""
 _MFD_CLOEXEC = 1
 _LIBC = ctypes.CDLL(None, use_errno=True)
