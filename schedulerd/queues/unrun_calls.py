@@ -1,10 +1,16 @@
-"""Finds messages that expired, lost their consumer, or were cancelled while nothing consumes them, and ends their calls.
+"""Finds the calls that no worker will run, and ends them.
 
-The same goes for values whose join has timed out.
+There are four cases, which `UnrunCalls` handles in this order:
 
-Neither broker reports an expiry, so the dead letters of sockets with a `ttl` are read when they have changed.
-While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom, and not while one of them
-becomes shorter.
+- A call was cancelled while nothing consumes its queue (`_CancelledCalls`).
+- A value waits in a join that has timed out (`_JoinTimeouts`).
+- A message has passed its `expires` while nothing consumes its queue (`_ExpiringMessages`).
+- A message has outlived the `ttl` of its queue, or its queue has lost its consumer
+  (`_OrphanedQueues`). `_QueueReader` reads the dead letters and the queues that have these.
+
+Neither broker reports an expiry, so the dead letters of sockets with a `ttl` are read when they
+have changed. While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom,
+and not while one of them becomes shorter.
 """
 
 from __future__ import annotations
@@ -35,7 +41,7 @@ CANCELLED_AFTER = 2.0
 REREAD_AFTER = 300.0
 """Seconds after which a queue is read again although no change was noticed."""
 JOINS_INTERVAL = 60.0
-"""Seconds after which the oldest values of a join are read again: a restore may have added older ones."""
+"""Seconds after which a join's oldest values are read again: a restore may add older ones."""
 _TIMEOUTS_SHARE = 3.0
 """Seconds for which one socket may delay the others while many of its values time out."""
 EXPIRED_AT_ONCE = 200
@@ -44,176 +50,239 @@ _REST_FACTOR = 10
 """A queue is read for at most about a tenth of the time."""
 
 
-@dataclass(slots=True)
-class _Watched:
-    """What is known of a queue that contains messages."""
-
-    count: int = 0
-    change: int = 0
-    """The latest change by a user, who may have removed as many messages as have arrived."""
-    due: float = inf
-    rests_until: float = -inf
-    seen: set[str] = field(default_factory=set)
-
-
 class UnrunCalls:
-    """The queues that were read in one term."""
+    """Ends the calls that no worker will run, in one term."""
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
         self._control = control
         self._flow_cache = flow_cache
-        self._watched: dict[str, _Watched] = {}
-        self._undisturbed_at = -inf
-        self._orphans: set[str] = set()
-        self._expiries: dict[str, tuple[int, datetime]] = {}
-        """The length of each queue that `_expire` has read, and when its next message expires."""
         self._revision = -1
-        self._search_at = -inf
-        self._joins_revision = -1
-        self._joins: list[tuple[float, Socket]] = []
-        """The sockets whose joins have a timeout, and when their values are read next."""
-        self._cancellation, self._cancelled_at = 0, inf
-        """The position of the last cancellation, and when the queues are searched for the cancelled calls."""
+        """The latest revision for which cancellations and orphaned queues were looked up."""
+        self._cancelled_calls = _CancelledCalls(control)
+        self._join_timeouts = _JoinTimeouts(control)
+        self._expiring_messages = _ExpiringMessages(control)
+        self._orphans = _OrphanedQueues(control)
+        self._reader = _QueueReader(control)
 
     def run(self) -> int:
         """End the calls in queues that have changed; return the number of queues that were read."""
-        control = self._control
         model = self._flow_cache.fresh()
-        self._end_cancelled(model)
-        self._end_overdue_values(model)
-        self._expire(model)
-        expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
-        names = expiring | self._find_orphans(model)
-        depths = backlog.depths(control, sorted(names)) if names else {}
-        counts = {
-            name: count
-            for name, depth in depths.items()
-            if (count := depth.waiting + depth.delayed)
-        }
-        self._orphans &= {name for name, depth in depths.items() if depth.total}
-        self._note_changes(counts)
+        is_changed = model.revision != self._revision
+        self._cancelled_calls.end_due(model, is_changed=is_changed)
+        self._join_timeouts.end_due(model)
+        self._expiring_messages.end_due(model)
+        self._orphans.search_if_due(model, is_changed=is_changed)
+        self._revision = model.revision
+
+        dead_letter_queues = {spec.dead_letter for spec in model.queues if spec.dead_letter}
+        names = dead_letter_queues | self._orphans.names
+        depths = backlog.depths(self._control, sorted(names)) if names else {}
+        self._orphans.names &= {name for name, depth in depths.items() if depth.total}
+        lengths = {}
+        for name, depth in depths.items():
+            if length := depth.waiting + depth.delayed:
+                lengths[name] = length
+        self._reader.note_lengths(lengths)
+        return self._reader.read_due()
+
+
+class _CancelledCalls:
+    """Ends cancelled calls in the queues from which no worker receives messages."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._position = 0
+        """The position of the last cancellation that was noticed."""
+        self._search_at = inf
+        """When the queues are searched; infinite while there is no new cancellation."""
+
+    def end_due(self, model: CachedFlows, *, is_changed: bool) -> None:
+        """Search the queues once, `CANCELLED_AFTER` seconds after the latest cancellation."""
+        control = self._control
         now = control.clock.monotonic()
+        if is_changed:  # each cancellation changes the revision
+            position = control.store.traffic.cancels.last_cancellation()
+            if position > self._position:
+                self._position = position
+                self._search_at = now + CANCELLED_AFTER
+        if now < self._search_at:
+            return
+        unserved = _unserved_queues(control, model, model.consumers)
+        for name in queues.count_waiting(control, unserved):
+            queue = QueueName(name)
+            unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+        self._search_at = inf
+
+
+class _JoinTimeouts:
+    """Ends the values whose joins have timed out."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._revision = -1
+        self._sockets: list[tuple[float, Socket]] = []
+        """The sockets whose joins have a timeout, each with the time of its next read."""
+
+    def end_due(self, model: CachedFlows) -> None:
+        """End overdue values; a socket is read only when its oldest value is due."""
+        monotonic = self._control.clock.monotonic
+        if model.revision != self._revision:
+            self._revision = model.revision
+            self._sockets = [(-inf, socket) for socket in model.sockets if socket.spec.join.timeout]
+        for index, (read_at, socket) in enumerate(self._sockets):
+            turn_ends_at = monotonic() + _TIMEOUTS_SHARE
+            if read_at > monotonic():
+                continue
+            until_next = 0.0
+            while not until_next and monotonic() < turn_ends_at:
+                until_next = unrun_calls.end_overdue_values(self._control, socket)
+            self._sockets[index] = monotonic() + min(until_next, scaled(JOINS_INTERVAL)), socket
+
+
+class _ExpiringMessages:
+    """Ends messages that have passed their `expires` in queues from which no worker takes them."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._last_reads: dict[str, tuple[int, datetime]] = {}
+        """The length of each queue when it was read, and when its next message expires."""
+
+    def end_due(self, model: CachedFlows) -> None:
+        """Read the queues whose length has changed, or whose next message has expired."""
+        control = self._control
+        now = control.clock.now()
+        names = model.consumers.keys() & model.expiring
+        depths = control.broker.depth(names) if names else {}
+        filled = [name for name, depth in depths.items() if depth.ready]
+        earlier_reads = self._last_reads
+        self._last_reads = {}
+        for name in _unserved_queues(control, model, filled):
+            length = depths[name].ready
+            earlier_length, read_at = earlier_reads.get(name, (0, now))
+            if length != earlier_length or read_at <= now:
+                read_at = self._end_first_expired(name, now)
+            self._last_reads[name] = length, read_at
+
+    def _end_first_expired(self, name: str, now: datetime) -> datetime:
+        """End the expired messages at the beginning of a queue; return when to read it again."""
+        first = self._control.broker.peek(name, limit=EXPIRED_AT_ONCE)
+        if expired := [message for message in first if message.expires and message.expires <= now]:
+            unrun_calls.expire(self._control, QueueName(name), expired)
+        expiries = [message.expires for message in first if message.expires]
+        return min([*expiries, now + timedelta(seconds=REREAD_AFTER)])
+
+
+class _OrphanedQueues:
+    """Finds the queues whose socket or plug was removed."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self.names: set[str] = set()
+        """The queues without a consumer that may contain messages."""
+        self._search_at = -inf
+
+    def search_if_due(self, model: CachedFlows, *, is_changed: bool) -> None:
+        """Update `names` after a change of the networks, and otherwise at intervals."""
+        control = self._control
+        now = control.clock.monotonic()
+        if not is_changed and now < self._search_at:
+            return
+        unowned = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
+        # The messages of a renamed queue follow it to its new name.
+        self.names = set(unowned) - renamed_queues.present_names(control, unowned).keys()
+        backlog.handle_late_arrivals(control, self.names)
+        # Workers return the messages of a removed socket a moment later.
+        self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(ORPHANS_INTERVAL))
+
+
+@dataclass(slots=True)
+class _Watched:
+    """What is known of a queue that contains messages; times are monotonic."""
+
+    length: int = 0
+    last_change: int = 0
+    """The latest change by a user, who may have removed as many messages as have arrived."""
+    read_at: float = inf
+    rests_until: float = -inf
+    """The queue is not read before this time; see `_REST_FACTOR`."""
+    read_ids: set[str] = field(default_factory=set)
+    """The messages that the last read has found."""
+
+
+class _QueueReader:
+    """Reads dead letters and orphaned queues when they have changed, and ends their calls."""
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        self._watched: dict[str, _Watched] = {}
+        self._paused_until = -inf
+        """No queue is read before this time: one became shorter, so a command may be at work."""
+
+    def note_lengths(self, lengths: dict[str, int]) -> None:
+        """Decide from the lengths of the queues that are not empty when each is read."""
+        now = self._control.clock.monotonic()
+        if any(lengths.get(name, 0) < watched.length for name, watched in self._watched.items()):
+            self._paused_until = now + COMMAND_PAUSE
+        self._watched = {name: self._watched.get(name) or _Watched() for name in lengths}
+        latest = self._control.store.journal.entries(limit=1) if lengths else []
+        last_change = latest[0].id if latest else 0
+        for name, watched in self._watched.items():
+            length = lengths[name]
+            if length > watched.length and name.endswith(DEAD):
+                watched.read_at = now
+            elif length != watched.length or last_change != watched.last_change:
+                watched.read_at = min(watched.read_at, now + COMMAND_PAUSE)
+            watched.length = length
+            watched.last_change = last_change
+
+    def read_due(self) -> int:
+        """Read the queues whose time has come, and return their number."""
+        now = self._control.clock.monotonic()
         due = [
             name
             for name, watched in self._watched.items()
-            if now >= max(watched.due, watched.rests_until, self._undisturbed_at)
+            if now >= max(watched.read_at, watched.rests_until, self._paused_until)
         ]
         for name in due:
             self._read(name, self._watched[name])
         return len(due)
 
-    def _note_changes(self, counts: dict[str, int]) -> None:
-        """Decide from the lengths of the queues when they are read."""
-        now = self._control.clock.monotonic()
-        if any(counts.get(name, 0) < watched.count for name, watched in self._watched.items()):
-            self._undisturbed_at = now + COMMAND_PAUSE
-        self._watched = {name: self._watched.get(name) or _Watched() for name in counts}
-        latest = self._control.store.journal.entries(limit=1) if counts else []
-        change = latest[0].id if latest else 0
-        for name, watched in self._watched.items():
-            if counts[name] > watched.count and name.endswith(DEAD):
-                watched.due = now
-            elif (counts[name], change) != (watched.count, watched.change):
-                watched.due = min(watched.due, now + COMMAND_PAUSE)
-            watched.count = counts[name]
-            watched.change = change
-
-    def _end_cancelled(self, model: CachedFlows) -> None:
-        """After cancellations, end those calls whose processor receives no messages now."""
-        control = self._control
-        now = self._control.clock.monotonic()
-        if model.revision != self._revision:  # each cancellation changes it
-            position = control.store.traffic.cancels.last_cancellation()
-            if position > self._cancellation:
-                self._cancellation = position
-                self._cancelled_at = now + CANCELLED_AFTER
-        if now < self._cancelled_at:
-            return
-        for queue in queues.count_waiting(control, self._unserved(model, model.consumers)):
-            unrun_calls.end_cancelled(
-                control, QueueName(queue), queues.browse(control, QueueName(queue))
-            )
-        self._cancelled_at = inf
-
-    def _end_overdue_values(self, model: CachedFlows) -> None:
-        """End the values whose joins have timed out; a socket is read only when its oldest value is due."""
-        monotonic = self._control.clock.monotonic
-        if model.revision != self._joins_revision:
-            self._joins_revision = model.revision
-            self._joins = [(-inf, socket) for socket in model.sockets if socket.spec.join.timeout]
-        for index, (due, socket) in enumerate(self._joins):
-            end = monotonic() + _TIMEOUTS_SHARE
-            left = 0.0
-            if due > monotonic():
-                continue
-            while not left and monotonic() < end:
-                left = unrun_calls.end_overdue_values(self._control, socket)
-            self._joins[index] = monotonic() + min(left, scaled(JOINS_INTERVAL)), socket
-
-    def _unserved(self, model: CachedFlows, names: Collection[str]) -> list[str]:
-        """Return those of these queues from which no worker receives messages now."""
-        if not names:
-            return []
-        processors = self._control.store.flows.processors()
-        by_key = {(processor.network, processor.name): processor for processor in processors}
-        unserved = []
-        for name in names:
-            processor = by_key.get(model.consumers[name])
-            if processor is None or not socket_state.takes_messages(processor, model.targets[name]):
-                unserved.append(name)
-        return unserved
-
-    def _expire(self, model: CachedFlows) -> None:
-        """End the first messages with `expires` in queues from which no worker takes them."""
-        control = self._control
-        now = self._control.clock.now()
-        names = model.consumers.keys() & model.expiring
-        depths = control.broker.depth(names) if names else {}
-        filled = [name for name, depth in depths.items() if depth.ready]
-        before = self._expiries
-        self._expiries = {}
-        for name in self._unserved(model, filled):
-            count, due = before.get(name, (0, now))
-            if count != depths[name].ready or due <= now:
-                first = control.broker.peek(name, limit=EXPIRED_AT_ONCE)
-                if late := [item for item in first if item.expires and item.expires <= now]:
-                    unrun_calls.expire(control, QueueName(name), late)
-                times = [item.expires for item in first if item.expires]
-                due = min([*times, now + timedelta(seconds=REREAD_AFTER)])
-            self._expiries[name] = depths[name].ready, due
-
-    def _find_orphans(self, model: CachedFlows) -> set[str]:
-        """Return the queues without a consumer that may contain messages."""
-        control = self._control
-        now = self._control.clock.monotonic()
-        is_changed = model.revision != self._revision
-        if is_changed or now >= self._search_at:
-            names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
-            self._orphans = set(names) - renamed_queues.present_names(control, names).keys()
-            backlog.handle_late_arrivals(control, self._orphans)
-            # Workers return the messages of a removed socket a moment later.
-            self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(ORPHANS_INTERVAL))
-            self._revision = model.revision
-        return self._orphans
-
     def _read(self, name: str, watched: _Watched) -> None:
+        """End the calls of the messages in a queue, and set the time of its next read."""
         began = self._control.clock.monotonic()
-        is_dead = name.endswith(DEAD)
-        seen: list[str] = []
-        end = unrun_calls.end_expired if is_dead else unrun_calls.end_orphaned
-        end(self._control, QueueName(name), self._pages(name, watched.seen, seen))
+        read_ids: list[str] = []
+        end_calls = unrun_calls.end_expired if name.endswith(DEAD) else unrun_calls.end_orphaned
+        end_calls(self._control, QueueName(name), self._pages(name, watched.read_ids, read_ids))
         now = self._control.clock.monotonic()
-        watched.seen = set(seen)
+        watched.read_ids = set(read_ids)
         watched.rests_until = now + _REST_FACTOR * (now - began)
-        if len(seen) < watched.count:  # RabbitMQ hides the messages that a command is reading
-            watched.due = now + COMMAND_PAUSE
+        if len(read_ids) < watched.length:  # RabbitMQ hides the messages that a command is reading
+            watched.read_at = now + COMMAND_PAUSE
         else:
-            watched.due = now + REREAD_AFTER
+            watched.read_at = now + REREAD_AFTER
 
-    def _pages(self, name: str, earlier: set[str], seen: list[str]) -> Iterator[list[Message]]:
-        """Yield the messages of a queue, except `earlier` ones whose records have expired or were deleted."""
+    def _pages(self, name: str, earlier: set[str], read_ids: list[str]) -> Iterator[list[Message]]:
+        """Yield the messages of a queue whose calls may have to end; add all IDs to `read_ids`.
+
+        A message that an `earlier` read has found is skipped unless its call was queued again: its
+        record may have expired or been deleted since.
+        """
         for page in queues.browse(self._control, QueueName(name)):
-            seen.extend(message.id for message in page)
+            read_ids.extend(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
             yield [message for message in page if message.id not in skipped]
+
+
+def _unserved_queues(control: Control, model: CachedFlows, names: Collection[str]) -> list[str]:
+    """Return those of these queues from which no worker receives messages now."""
+    if not names:
+        return []
+    processors = control.store.flows.processors()
+    by_key = {(processor.network, processor.name): processor for processor in processors}
+    unserved = []
+    for name in names:
+        processor = by_key.get(model.consumers[name])
+        if processor is None or not socket_state.takes_messages(processor, model.targets[name]):
+            unserved.append(name)
+    return unserved
