@@ -70,9 +70,10 @@ def command_line() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument(
-        "--name", default=socket.gethostname(),
+        "--name",
+        default=socket.gethostname(),
         help="name in `flowctl ls schedulers` [default: the host name]",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--observe", action="store_true", help="log what would be done, but change no deployment"
     )

@@ -1,8 +1,8 @@
 """The daemon: main loop, timers and shutdown. Each cycle results in a one-line status.
 
 The main thread runs the planner. Separate threads renew the lease, fire schedules and timers,
-publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the lease and a
-slow database never blocks a stop.
+publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the
+lease and a slow database never blocks a stop.
 """
 
 from __future__ import annotations
@@ -97,8 +97,8 @@ class Daemon:
         self._policy = policy
         self._observe = observe
         self._stopping = self._is_notified = False
-        # A signal handler must not use locks that this thread may hold: this queue has none.
         self._seen_revision = -1
+        # A signal handler must not use locks that this thread may hold: this queue has none.
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._lock = threading.Lock()
         self._tasks: LeaderTasks | None = None
@@ -185,8 +185,9 @@ class Daemon:
             return self._standby_status()
         try:
             is_changed = self._is_changed(tasks)
-            for follower in self._followers if is_changed else ():
-                follower.wake()
+            if is_changed:
+                for follower in self._followers:
+                    follower.wake()
             is_planned = (
                 self._last_run is not None and self._last_run.revision == self._seen_revision
             )
@@ -200,8 +201,10 @@ class Daemon:
         return self._last_run.sentence if self._last_run else ""
 
     def _is_changed(self, tasks: LeaderTasks) -> bool:
-        # Not that of the planner's run, which may have read a change for which no follower was woken.
-        before, self._seen_revision = self._seen_revision, tasks.flow_cache.revision()
+        # Not compared with the revision of the planner's run, which may have read a change for
+        # which no follower was woken.
+        before = self._seen_revision
+        self._seen_revision = tasks.flow_cache.revision()
         return self._last_run is None or self._seen_revision != before
 
     def _run_planner(self, tasks: LeaderTasks) -> None:
@@ -226,11 +229,11 @@ class Daemon:
             return self._tasks
 
     def _standby_status(self) -> str:
-        seen = self.leadership.seen
-        if seen is None:
+        observed = self.leadership.seen
+        if observed is None:
             return "waiting: no leader yet"
-        until = seen.lease.expires_at.strftime("%H:%M:%S UTC")
-        return f"waiting: {seen.lease.holder} leads until {until}"
+        until = observed.lease.expires_at.strftime("%H:%M:%S UTC")
+        return f"waiting: {observed.lease.holder} leads until {until}"
 
     def _publish_status(self, sentence: str) -> None:
         troubles = [f"{name}: {text}" for name, text in sorted(self._troubles.items())]
@@ -258,7 +261,8 @@ class Daemon:
                 self._log_wait(f"waiting: {error}")
             else:
                 return
-            # systemd kills a unit that is not ready in time, and `systemctl start` blocks until then.
+            # systemd kills a unit that is not ready in time, and `systemctl start` blocks until
+            # then.
             self._report_alive(READY)
             self._rest(1.0)
 
@@ -269,7 +273,9 @@ class Daemon:
         self.sentence = sentence
 
     def _set_timer(self) -> None:
-        policy, control, now = self._policy, self._control, self.leadership.now
+        policy = self._policy
+        control = self._control
+        now = self.leadership.now
         cautious = replace(control, clock=CautiousClock(control.clock))
         # Also while another scheduler leads: this one must know the time from before a jump.
         cautious.clock.now()
@@ -320,7 +326,10 @@ class Daemon:
         return tasks.cron.rest(now()) if tasks else RETRY_DELAY
 
     def _fire_timers(self) -> float:
-        """Publish delayed messages that are due, and decided calls; return the seconds until the next check."""
+        """Publish delayed messages that are due, and decided calls.
+
+        Returns the seconds until the next check.
+        """
         pause = RETRY_DELAY
 
         def fire(leader: LeaderTasks) -> int:
@@ -340,7 +349,10 @@ class Daemon:
         return tasks.queues.rest() if tasks else RETRY_DELAY
 
     def _judge_rollouts(self) -> float:
-        """Look at the canaries; return the seconds until the next look. A new rollout wakes this thread."""
+        """Look at the canaries; return the seconds until the next look.
+
+        A new rollout wakes this thread.
+        """
         pause = RETRY_DELAY
 
         def judge(leader: LeaderTasks) -> int:

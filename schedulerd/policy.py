@@ -16,7 +16,10 @@ def _scaled(seconds: float) -> float:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """The durations of the scheduler; `flowctl.process.daemon_options` reads them from the environment."""
+    """The durations of the scheduler.
+
+    `flowctl.process.daemon_options` reads them from the environment.
+    """
 
     lease_ttl: Annotated[float, "time after which a silent leader is replaced"] = 10.0
     lease_renew: Annotated[float, "interval of renewing the lease of the leader"] = 3.0

@@ -15,7 +15,10 @@ from schedulerd.policy import Policy
 MAX_TIME_SHARE = 0.5
 """Maximum share of the time between two runs: deletion must keep up with new calls."""
 SEARCH_SHARE = 0.05
-"""Maximum share of the time for searches of unused values: RabbitMQ delivers nothing from a queue that is read."""
+"""Maximum share of the time for searches of unused values.
+
+RabbitMQ delivers nothing from a queue that is read.
+"""
 JUMP = timedelta(hours=1)
 DOUBT = 86_400.0
 """Seconds for which a jump of the clock by more than `JUMP` is taken for an error."""
@@ -58,8 +61,8 @@ def retire(control: Control, policy: Policy) -> int:
     deadline = control.clock.monotonic() + MAX_TIME_SHARE * policy.retire_every
     configured = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
     held = [age for age in retention.follow(control, configured) if age.kind != VALUES]
-    found = retention.collect(control, held, deadline=deadline, with_cancellations=True)
-    return sum(collected.count for collected in found)
+    rows = retention.collect(control, held, deadline=deadline, with_cancellations=True)
+    return sum(collected.count for collected in rows)
 
 
 class ValueCollector:

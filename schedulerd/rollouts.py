@@ -1,7 +1,7 @@
 """Compares both sides of each rollout, and promotes or withdraws its canary.
 
-The evidence and its position in the events are one value in the row of the rollout. Nothing is kept between
-looks, so the next leader continues without missing a call or counting one twice.
+The evidence and its position in the events are one value in the row of the rollout. Nothing is kept
+between looks, so the next leader continues without missing a call or counting one twice.
 """
 
 from __future__ import annotations
@@ -90,7 +90,10 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
 
 
 def _counts(attempt: Attempt, rollout: Rollout) -> bool:
-    """Return whether a version is responsible for an attempt; also if it refused the input before the start."""
+    """Return whether a version is responsible for an attempt.
+
+    It also is if it refused the input before the start.
+    """
     assert rollout.serving_at is not None
     is_own = attempt.has_run or attempt.version in (rollout.version, *rollout.previous.values())
     is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
@@ -102,9 +105,13 @@ def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[Runn
 
     def read(version: int, processor: str = "") -> list[Call]:
         running = CallFilter(
-            network=rollout.network, processor=processor, status=(CallStatus.RUNNING,),
-            version=version, ascending=True, limit=_MOST_RUNNING,
-        )  # fmt: skip
+            network=rollout.network,
+            processor=processor,
+            status=(CallStatus.RUNNING,),
+            version=version,
+            ascending=True,
+            limit=_MOST_RUNNING,
+        )
         return control.store.traffic.calls.page_after(running)[0]
 
     new = [call for call in read(rollout.version) if _owner(call) in rollout.previous]
@@ -140,7 +147,12 @@ def _carry_out(
             log.warning("%s canary %s: %s", action.name.lower(), rollout.name, reason)
     elif state is not rollout.state:
         event = Event(
-            id=0, at=control.clock.now(), kind="rollout", object=rollout.name, action=state,
-            note=reason, network=rollout.network,
-        )  # fmt: skip
+            id=0,
+            at=control.clock.now(),
+            kind="rollout",
+            object=rollout.name,
+            action=state,
+            note=reason,
+            network=rollout.network,
+        )
         control.store.events.add([event])

@@ -66,7 +66,8 @@ class PeriodicJobs:
 
     def __init__(self, threads: Sequence[str]) -> None:
         quiet = logging.getLogger("schedulerd.timer.jobs")
-        # APScheduler warns when a call is skipped because the previous one still runs: that is normal here.
+        # APScheduler warns when a call is skipped because the previous one still runs: that is
+        # normal here.
         quiet.setLevel(logging.ERROR)
         self._scheduler = BackgroundScheduler(
             logger=quiet,

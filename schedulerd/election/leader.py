@@ -93,7 +93,7 @@ class Leadership:
             log.warning("no longer leading: %s", why, extra={"term": held.term})
 
     def close(self) -> None:
-        """Release the lease, so that another scheduler leads at once, and never acquire it again."""
+        """Release the lease, so that another scheduler leads at once; never acquire it again."""
         with self._lock:
             self._closed = True
             held = self._held
@@ -109,8 +109,8 @@ class Leadership:
         self.seen = observe(self.seen, self._scheduling.lease(), now)
         if not may_be_free(self.seen, now, self._clock.now(), self._policy.lease_renew):
             return
-        seen = self.seen
-        dead = seen.lease if seen and now - seen.since >= DEAD_AFTER else None
+        observed = self.seen
+        dead = observed.lease if observed and now - observed.since >= DEAD_AFTER else None
         lease = self._scheduling.acquire(self.holder, self._policy.lease_ttl, dead=dead)
         if lease is not None and lease.holder == self.holder:
             self._hold(lease, now)

@@ -1,4 +1,4 @@
-"""Autoscaling: measures the load of processors and sets the concurrency that their policy returns."""
+"""Autoscaling: measures the load of processors and sets the concurrency of their policy."""
 
 from __future__ import annotations
 
@@ -60,7 +60,8 @@ class Autoscaler:
             if key in queues and name not in model.held:
                 queues[key].append(name)
         workers = self._control.store.fleet.workers()
-        active, quiet = awake(workers), self._quiet.names
+        active = awake(workers)
+        quiet = self._quiet.names
         depths = self._control.broker.depth(
             name
             for key, names in queues.items()
@@ -69,14 +70,14 @@ class Autoscaler:
         )
         held = self._control.store.traffic.partitions.backlog([*chain(*queues.values())])
         now = self._control.clock.monotonic()
-        own: dict[Key, list[Worker]] = defaultdict(list)
+        workers_of: dict[Key, list[Worker]] = defaultdict(list)
         for worker in workers:
-            own[worker.network, worker.processor].append(worker)
+            workers_of[worker.network, worker.processor].append(worker)
         changed = 0
         for processor, scale in scaled:
             served = queues[_key(processor)]
             known = [depths[name] for name in served if name in depths]
-            load = _load(processor, scale, known, own[_key(processor)])
+            load = _load(processor, scale, known, workers_of[_key(processor)])
             load = _with_held(load, [held[name] for name in served if name in held])
             changed += self._rescale(processor, scale, _without_rate_limited(processor, load), now)
         return changed
@@ -132,7 +133,10 @@ def _load(
 
 
 def _with_held(load: Load, ready: list[int]) -> Load:
-    """Add the held calls that wait only for an executor; those that wait for their partition keep one worker."""
+    """Add the held calls that wait only for an executor.
+
+    Those that wait for their partition keep one worker.
+    """
     return replace(load, waiting=max(load.waiting + sum(ready), 1)) if ready else load
 
 

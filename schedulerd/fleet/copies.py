@@ -1,6 +1,7 @@
 """Updates copies of networks that are used as processors, if a change did not include them.
 
-That is so if the user who changed a network may not change those that use it, or has an earlier release.
+That is so if the user who changed a network may not change those that use it, or has an earlier
+release.
 """
 
 from __future__ import annotations
@@ -48,12 +49,18 @@ class CopyUpdater:
     def _revisions(self, fleet: Fleet) -> dict[str, dict[str, int]]:
         """Return the revisions of each network that uses others, and of these."""
         pairs = sorted(
-            {(item.network, item.spec.network) for item in fleet.processors if item.spec.network}
+            {
+                (processor.network, processor.spec.network)
+                for processor in fleet.processors
+                if processor.spec.network
+            }
         )
         if not pairs:
             return {}
-        present = {item.name: item.revision for item in self._control.store.flows.networks()}
-        found: dict[str, dict[str, int]] = {}
+        present = {
+            network.name: network.revision for network in self._control.store.flows.networks()
+        }
+        revisions: dict[str, dict[str, int]] = {}
         for pair in pairs:
-            found.setdefault(pair[0], {}).update({name: present.get(name, 0) for name in pair})
-        return found
+            revisions.setdefault(pair[0], {}).update({name: present.get(name, 0) for name in pair})
+        return revisions

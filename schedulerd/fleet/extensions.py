@@ -1,4 +1,7 @@
-"""Calls the placement strategies and scaling policies of installed packages, and records their faults."""
+"""Calls the placement strategies and scaling policies of installed packages.
+
+Their faults are recorded.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +26,16 @@ log = logging.getLogger(__name__)
 Key = tuple[str, str]
 """Network and name of a processor."""
 BUDGET = 2.0
-"""Seconds of one run after which no more calls begin; the remaining processors come first in the next."""
+"""Seconds of one run after which no more calls begin.
+
+The remaining processors come first in the next run.
+"""
 RETRY_AFTER = 10.0
-"""Seconds after which a failed call is repeated, only to find out whether the extension works again."""
+"""Seconds after which a failed call is repeated, only to test whether the extension works again."""
 SEARCH_INTERVAL = 10.0
 """Seconds between searches for installed extensions."""
 REREAD_AFTER = 60.0
-"""Seconds after which a search reads the metadata of all packages, although none seems to have changed."""
+"""Seconds after which a search reads the metadata of all packages, even if none seems changed."""
 
 
 class _Failure(NamedTuple):
@@ -41,7 +47,10 @@ class _Failure(NamedTuple):
 
 
 class Extensions:
-    """The extensions of one kind that processors use. One thread calls them; any may read `faults`."""
+    """The extensions of one kind that processors use.
+
+    One thread calls them; any may read `faults`.
+    """
 
     def __init__(self, kind: Kind, clock: Clock) -> None:
         self._kind = kind
@@ -55,10 +64,11 @@ class Extensions:
         """Processors that had their turn in the preceding runs, which exceeded the budget."""
 
     def begin(self, names: Mapping[Key, str]) -> None:
-        """Begin a run in which processors use these extensions: start new ones, and end unused ones."""
+        """Begin a run in which processors use these extensions: start new ones, end unused ones."""
         self._used = {key: name for key, name in names.items() if name not in self._kind.built_in}
         self._skipped = self._skipped | self._called if self._spent >= BUDGET else set()
-        self._spent, self._called = 0.0, set()
+        self._spent = 0.0
+        self._called = set()
         used = set(self._used.values())
         for name in self._processes.keys() - used:
             self._processes.pop(name).close()
@@ -72,7 +82,10 @@ class Extensions:
         self._check(self._clock.monotonic())
 
     def call(self, name: str, request: Any) -> Any:
-        """Return the result of an extension, or of the default if it fails; None if it must be called later."""
+        """Return the result of an extension, or of the default if it fails.
+
+        Returns None if it must be called later.
+        """
         if function := self._kind.built_in.get(name):
             return function(request)
         key = request.network, request.processor
@@ -89,17 +102,20 @@ class Extensions:
 
     def faults(self) -> Iterator[ExtensionFault]:
         """Yield each extension that does not work, with the cause for its first processor."""
-        found: dict[str, list[tuple[str, str]]] = {}
+        by_name: dict[str, list[tuple[str, str]]] = {}
         for key, failure in sorted(self._failures.copy().items()):
-            found.setdefault(failure.name, []).append((address_of(*key), failure.cause))
-        for name, failures in sorted(found.items()):
+            by_name.setdefault(failure.name, []).append((address_of(*key), failure.cause))
+        for name, failures in sorted(by_name.items()):
             processors, causes = zip(*failures, strict=True)
             yield ExtensionFault(
                 kind=self._kind.name, name=name, cause=causes[0], processors=processors
             )
 
     def _check(self, now: float) -> None:
-        """Find extensions that cannot be imported, and those that work again, without waiting for their use."""
+        """Find extensions that cannot be imported, and those that work again.
+
+        This does not wait until they are used.
+        """
         for key in self._used:
             failure = self._failures.get(key)
             is_due = failure is None or now - failure.at >= RETRY_AFTER
@@ -110,6 +126,7 @@ class Extensions:
                     continue
 
     def _try(self, key: Key, request: Any) -> Any:
+        """Call a processor's extension and record its failure; without a request, only load it."""
         name = self._used[key]
         process = self._processes[name]
         try:
@@ -167,9 +184,12 @@ class ExtensionReporter:
 
 
 def _folders_of_packages() -> dict[str, int]:
-    """Return when each folder on the import path changed, as it does when a package is installed or removed."""
-    found = {}
+    """Return when each folder on the import path changed.
+
+    A folder changes when a package is installed or removed.
+    """
+    changed_at = {}
     for folder in sys.path:
         with suppress(OSError):
-            found[folder] = Path(folder).stat().st_mtime_ns
-    return found
+            changed_at[folder] = Path(folder).stat().st_mtime_ns
+    return changed_at

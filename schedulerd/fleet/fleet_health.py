@@ -41,7 +41,9 @@ class AgentMonitor:
     def mark(self, agents: Sequence[Agent]) -> int:
         """Mark suspect and lost agents; return the number of changes."""
         now = self._clock.monotonic()
-        self._beats = record_beats(self._beats, [(a.name, a.heartbeat_at) for a in agents], now)
+        self._beats = record_beats(
+            self._beats, [(agent.name, agent.heartbeat_at) for agent in agents], now
+        )
         verdict = judge(
             agents,
             self._beats,
@@ -76,7 +78,10 @@ class CutOffAgents:
         """The agents that the last plan moved work away from."""
 
     def plan(self, fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
-        """Return the plan for a fleet; it moves work away from these agents and unhealthy ones where others have room."""
+        """Return the plan for a fleet.
+
+        It moves work away from these agents and unhealthy ones where others have room.
+        """
         names = stalled_agents(fleet)
         now = self._control.clock.monotonic()
         with within(0.0):
@@ -110,18 +115,18 @@ def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -
     lacks = {(gap.network, gap.processor): gap.reason for gap in unplaced}
     deployments = _group_by_processor(fleet.deployments)
     workers = _group_by_processor(fleet.workers)
-    seen: dict[tuple[str, str], Health] = {}
+    observed: dict[tuple[str, str], Health] = {}
     for processor in fleet.processors:
         key = (processor.network, processor.name)
-        seen[key] = health(processor, deployments[key], workers[key], lacks.get(key, ""))
+        observed[key] = health(processor, deployments[key], workers[key], lacks.get(key, ""))
     news = {
-        (processor.network, processor.name): found
-        for processor, found in zip(fleet.processors, seen.values(), strict=True)
-        if found != Health.of(processor)
+        (processor.network, processor.name): verdict
+        for processor, verdict in zip(fleet.processors, observed.values(), strict=True)
+        if verdict != Health.of(processor)
     }
     if news:
         control.store.flows.record_health(news)
-    return list(seen.values())
+    return list(observed.values())
 
 
 def _group_by_processor(rows: Iterable[Claim]) -> dict[tuple[str, str], list[Claim]]:

@@ -76,32 +76,40 @@ class Planner:
         if not self._observe:
             self._report_moves(moving)
         self.extensions.record()
-        seen = fleet_health.write_health(self._control, fleet, placement.unplaced)
+        observed = fleet_health.write_health(self._control, fleet, placement.unplaced)
         is_steady = all(
             verdict.is_in_desired_state(processor)
-            for verdict, processor in zip(seen, fleet.processors, strict=True)
+            for verdict, processor in zip(observed, fleet.processors, strict=True)
         )
         return PlannerRun(
             revision=fleet.revision,
             restless=not is_steady or placed > 0 or (bool(self._mover.moves) and not self._observe),
             placed=placed,
-            sentence=describe(fleet, placement, seen, placed, observe=self._observe),
+            sentence=describe(fleet, placement, observed, placed, observe=self._observe),
         )
 
     def _report_moves(self, moving: MovingPlan) -> None:
         for move in moving.begun:
             log.info(
                 "%s: moving concurrency %d from %s to %s",
-                address_of(*move.key), move.concurrency, move.source.agent, move.arrival.agent,
-            )  # fmt: skip
+                address_of(*move.key),
+                move.concurrency,
+                move.source.agent,
+                move.arrival.agent,
+            )
         now = self._control.clock.now()
         events = [
             Event(
-                id=0, at=now, kind="deployment", object=deployment.name, action=STAYS,
-                note=f"on {deployment.agent}: {reason}", network=deployment.network,
+                id=0,
+                at=now,
+                kind="deployment",
+                object=deployment.name,
+                action=STAYS,
+                note=f"on {deployment.agent}: {reason}",
+                network=deployment.network,
             )
             for deployment, reason in moving.staying
-        ]  # fmt: skip
+        ]
         for event in events:
             log.warning("%s/%s stays %s", event.network, event.object, event.note)
         if events:
@@ -150,13 +158,13 @@ def describe(
 
 
 def _hosts(agents: Sequence[Agent]) -> str:
-    well = sum(agent.status is AgentStatus.RUNNING for agent in agents)
+    running = sum(agent.status is AgentStatus.RUNNING for agent in agents)
     text = plural(len(agents), "agent")
-    return text if well == len(agents) else f"{text} ({well} running)"
+    return text if running == len(agents) else f"{text} ({running} running)"
 
 
-def _describe_slots(fleet: Fleet, seen: Sequence[Health]) -> str:
+def _describe_slots(fleet: Fleet, observed: Sequence[Health]) -> str:
     offered = sum(agent.slots for agent in fleet.agents if agent.status is AgentStatus.RUNNING)
-    pairs = zip(fleet.processors, seen, strict=True)
+    pairs = zip(fleet.processors, observed, strict=True)
     used = sum(processor.spec.executors_for(health.running) for processor, health in pairs)
     return f"{used} of {offered} slots in use"

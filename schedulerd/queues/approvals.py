@@ -1,4 +1,4 @@
-"""Returns the calls of approvals to their queues when they have a decision, or their timeout has passed."""
+"""Returns the calls of approvals to their queues when they have a decision or have timed out."""
 
 from __future__ import annotations
 

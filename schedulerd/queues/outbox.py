@@ -1,4 +1,7 @@
-"""Publishes messages left in the outbox by crashed senders, and returns calls with expired leases to queues."""
+"""Publishes messages left in the outbox by crashed senders.
+
+It also returns calls with expired leases to their queues.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +107,7 @@ class _Sweeper:
             blocked |= {message.queue for message in (*waiting, *stuck)}
 
     def _left_to_workers(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
-        """Return the messages whose workers live, and can publish them because their queues exist."""
+        """Return the messages whose workers live and can publish them, as their queues exist."""
         if not any(message.publisher for message in messages):
             return []
         living = self._control.store.worker_reports.processes()
@@ -160,13 +163,18 @@ class LeasedCalls:
 
 
 def _lost_start_event(back: Outgoing, now: datetime) -> Event:
-    """Return the event that counts a lost start: a call that kills every worker fails in the end."""
+    """Return the event that counts a lost start: a call that kills every worker finally fails."""
     message = back.message
     return Event(
-        id=0, at=now, kind="call", object=message.id, action=ORPHANED,
+        id=0,
+        at=now,
+        kind="call",
+        object=message.id,
+        action=ORPHANED,
         note="its worker died during the call; it runs again on another one",
-        network=network_of(back.queue), run_id=message.run_id,
-    )  # fmt: skip
+        network=network_of(back.queue),
+        run_id=message.run_id,
+    )
 
 
 def _park(
@@ -175,7 +183,10 @@ def _park(
     messages: Sequence[Outgoing],
     refused: Mapping[str, str],
 ) -> set[str]:
-    """Move messages of deleted queues to the lost queue, or to that of a new name; return their ids."""
+    """Move messages of deleted queues to the lost queue, or to that of a new name.
+
+    Returns their IDs.
+    """
     known = flow_cache.fresh().consumers
     lost = [
         message

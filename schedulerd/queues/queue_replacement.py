@@ -65,7 +65,7 @@ def replace_queue(
 def unfinished_replacements(broker: Broker, names: Iterable[str]) -> set[str]:
     """Return the queues whose temporary queue may hold messages."""
     aside = {name + ASIDE: name for name in names}
-    return {aside[found] for found in broker.depth(aside)}
+    return {aside[temporary] for temporary in broker.depth(aside)}
 
 
 def restore_messages(broker: Broker, name: str) -> bool:

@@ -1,8 +1,11 @@
-"""Manages queues, and reads, moves and removes messages, for accounts that may not do it at the broker.
+"""Manages queues and their messages for accounts that may not do it at the broker.
 
-The database accepts a request only if the account has the right to it. It is carried out by a separate
-thread, because a long queue takes minutes. If the leader dies meanwhile, the next one carries the request out
-again if that is harmless. For other requests it answers that they may have taken effect in part.
+It reads, moves and removes messages for them.
+
+The database accepts a request only if the account has the right to it. It is carried out by a
+separate thread, because a long queue takes minutes. If the leader dies meanwhile, the next one
+carries the request out again if that is harmless. For other requests it answers that they may have
+taken effect in part.
 """
 
 from __future__ import annotations
@@ -35,7 +38,10 @@ log = logging.getLogger(__name__)
 
 THREADS = 4
 _ONCE = frozenset({QueueAction.PURGE, QueueAction.REMOVE, QueueAction.MOVE})
-"""What affects other messages if it is repeated. Repeated deletions of queues only count those that were left."""
+"""The actions that affect other messages if they are repeated.
+
+Repeated deletions of queues only count those that were left.
+"""
 
 
 class QueueRequests:
@@ -64,10 +70,10 @@ class QueueRequests:
         while self._late:
             respond(self._control.store, *self._late[0])
             self._late.popleft()
-        found = requests.accept(now, term)
-        for request in found:
+        accepted = requests.accept(now, term)
+        for request in accepted:
             self._submit(self._carry_out, request)
-        return len(found)
+        return len(accepted)
 
     @property
     def is_late(self) -> bool:
@@ -75,7 +81,10 @@ class QueueRequests:
         return bool(self._late)
 
     def finish(self, timeout: float) -> None:
-        """Wait until all accepted requests are answered: the next leader takes others for interrupted."""
+        """Wait until all accepted requests are answered.
+
+        The next leader would treat unanswered ones as interrupted.
+        """
         wait(tuple(self._running), timeout)
 
     def _submit(self, act: Callable[[QueueRequest], QueueAnswer], request: Request) -> None:
@@ -125,8 +134,8 @@ class QueueRequests:
                 queue = request.queues[0]
                 limit = request.limit
                 offset = request.offset
-                found = backlog.peek(self._control, queue, limit=limit, offset=offset)
-                return QueueAnswer(messages=tuple(_fitting_messages(found)))
+                messages = backlog.peek(self._control, queue, limit=limit, offset=offset)
+                return QueueAnswer(messages=tuple(_fitting_messages(messages)))
             case QueueAction.LOCATE:
                 return self._locate(request)
             case _:
@@ -156,7 +165,8 @@ class QueueRequests:
                     ids=request.ids,
                     limit=request.limit,
                 )
-                # A long queue is purged in several requests, and the trash is read after the last one.
+                # A long queue is purged in several requests, and the trash is read after the last
+                # one.
                 if is_trash(QueueName(others[0])) and (
                     count < SLICE or not queues.count_waiting(control, [queue])
                 ):
@@ -171,7 +181,7 @@ class QueueRequests:
                 return 0
 
     def _declare(self, names: Sequence[str]) -> None:
-        """Declare queues of sockets and plugs as their recipe says, and those that belong to none."""
+        """Declare queues of sockets and plugs as in their recipe, and those that belong to none."""
         others = [
             name
             for name in names

@@ -29,7 +29,10 @@ from schedulerd.queues.queue_replacement import (
 log = logging.getLogger(__name__)
 
 SOON, LONGEST = 1.0, 5.0
-"""Seconds between runs: while a queue is being replaced or messages arrive under former names, and else."""
+"""Seconds between runs.
+
+`SOON` applies while a queue is being replaced or messages arrive under former names.
+"""
 RETRY_DELAY = 30.0
 """Seconds until the next attempt to replace a queue."""
 
@@ -48,7 +51,8 @@ class QueueSync:
         self._flow_cache = flow_cache
         self._every = every
         self.locks = PublishLocks()
-        self._quiet, self._turns = quiet or QuietQueues(), Turns()
+        self._quiet = quiet or QuietQueues()
+        self._turns = Turns()
         self._declared: dict[str, QueueSpec] = {}
         self._priorities: Mapping[str, tuple[str, ...]] = {}
         self._revision = -1
@@ -63,7 +67,9 @@ class QueueSync:
         """Whether this is the first run; no scheduler may have led since a renaming."""
 
     def run(self) -> int:
-        """Declare new queues, and all periodically, quiet ones in turns; return the number declared.
+        """Declare new queues, and all periodically, quiet ones in turns.
+
+        Returns the number of declared queues.
 
         Raises:
             QueueMismatch: a queue could not be replaced yet.
@@ -74,14 +80,18 @@ class QueueSync:
             quiet = self._quiet.names
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
-            self._full_at, self._revision = now, -1
-        desired, fresh = self._declared, []
+            self._full_at = now
+            self._revision = -1
+        desired = self._declared
+        fresh: list[QueueSpec] = []
         if model.revision != self._revision:
             self._was_renamed = renamed_queues.are_recent(self._control)
             desired = {spec.name: spec for spec in model.queues}
             divided = {name for name, _ in model.priorities.items() - self._priorities.items()}
             fresh = [
-                s for name, s in desired.items() if name in divided or self._declared.get(name) != s
+                spec
+                for name, spec in desired.items()
+                if name in divided or self._declared.get(name) != spec
             ]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.
@@ -90,7 +100,8 @@ class QueueSync:
             is_due and renamed_queues.follow(self._control, is_complete=self._is_new) > 0
         )
         self._is_new = False
-        self._declared, self._revision = desired, model.revision
+        self._declared = desired
+        self._revision = model.revision
         self._priorities = model.priorities
         self._finish_moves(desired)
         self._retry(model, desired, now)
@@ -145,7 +156,7 @@ class QueueSync:
         self._finish_moves(desired)
 
     def _change(self, spec: QueueSpec) -> None:
-        """Give a queue its arguments, in place if possible; raises QueueMismatch if it is in use."""
+        """Give a queue its arguments, in place if possible; raise QueueMismatch if it is in use."""
         broker = self._control.broker
         broker.set_max_length(spec.name, spec.max_length)
         try:
@@ -177,9 +188,14 @@ class QueueSync:
     def _record(self, queue: str, action: str, note: str) -> None:
         log.info("queue %s %s: %s", queue, action, note)
         event = Event(
-            id=0, at=self._control.clock.now(), kind="queue", object=queue, action=action,
-            note=note, network=network_of(QueueName(queue)),
-        )  # fmt: skip
+            id=0,
+            at=self._control.clock.now(),
+            kind="queue",
+            object=queue,
+            action=action,
+            note=note,
+            network=network_of(QueueName(queue)),
+        )
         self._control.store.events.add([event])
 
     @property

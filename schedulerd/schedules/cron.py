@@ -49,7 +49,10 @@ RECORD_MISSED_AFTER = timedelta(seconds=5)
 _Fired = tuple[Fire, Outgoing | None]
 """A due time to record, and its message if it runs now."""
 SET_BACK = timedelta(hours=3)
-"""A clock that is set back by more was wrong, as for cron(8): schedules continue from the new time."""
+"""A clock that is set back by more was wrong, as for cron(8).
+
+Schedules continue from the new time.
+"""
 
 
 @dataclass(slots=True)
@@ -89,7 +92,8 @@ class Cron:
             self._follow(model)
         for watched in self._active.values():
             if watched.after - now > SET_BACK:
-                watched.after, watched.next_at = now, next_due(watched.schedule, now)
+                watched.next_at = next_due(watched.schedule, now)
+                watched.after = now
         due = {
             name: watched
             for name, watched in self._active.items()
@@ -103,7 +107,9 @@ class Cron:
         try:
             self._send(fires)
         except BaseException:
-            self._revision, self._runs = -1, {}  # only the database knows what was written
+            # Only the database knows what was written.
+            self._revision = -1
+            self._runs = {}
             raise
         for name, (planned, waiting) in plans.items():
             self._waiting[name] = waiting
@@ -128,7 +134,7 @@ class Cron:
         return min(((time - now).total_seconds() for time in times), default=inf)
 
     def check_runs(self, now: datetime, moment: float = inf) -> None:
-        """Find out which previous runs have ended, of those whose check is due at a monotonic time."""
+        """Find out which previous runs have ended, of those due for a check at a monotonic time."""
         for run in self._runs.values():
             if run and not run.has_ended and run.check_at <= moment:
                 run.check(now)
@@ -151,7 +157,10 @@ class Cron:
     def _plan(
         self, name: str, decided: Sequence[tuple[Fire, bool]], now: datetime
     ) -> tuple[list[_Fired], list[Fire]]:
-        """Return what to record for the new and the waiting due times of a socket, and those that wait then."""
+        """Return what to record for the new and the waiting due times of a socket.
+
+        The second value has the due times that wait afterwards.
+        """
         schedule = self._sockets[name].spec.schedule
         assert schedule is not None
         busy = self._busy_run(name, now) if _is_exclusive(self._sockets[name]) else None
@@ -317,6 +326,7 @@ def _with_message(fire: Fire, schedule: Schedule, now: datetime) -> _Fired:
 
 
 def _advance(watched: _ScheduleState, moments: Sequence[datetime], now: datetime) -> None:
+    """Move a schedule past the due times that were handled, and find its next one."""
     if moments:
         watched.after = moments[-1]
     # A long list of missed times is fired in parts.

@@ -13,7 +13,7 @@ from flowctl.services.queues import queues, stored_calls
 
 _SHORTEST_PAUSE = 0.2
 _PAUSE_FACTOR = 20
-"""A check reads all calls of the run, so the pause after it is this many times as long as it took."""
+"""How many times as long as a check the pause after it is: a check reads all calls of the run."""
 
 
 class ScheduledRun:
