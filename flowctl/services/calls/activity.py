@@ -25,7 +25,7 @@ _GROUPS = 5
 
 
 class Subject(NamedTuple):
-    """Whose calls are read: those of some processors, or only those of one of their sockets or plugs."""
+    """Whose calls are read: those of some processors, or of one of their sockets or plugs."""
 
     network: str
     processors: tuple[str, ...] = ("",)
@@ -36,7 +36,7 @@ class Subject(NamedTuple):
 
 def latest(control: Control, subject: Subject, before: Activity | None = None) -> Activity:
     """Return the latest calls with their inputs; those in `before` are not read again."""
-    calls = _newest(control, subject, CALLS)
+    calls = _newest_calls(control, subject, CALLS)
     known = before.inputs if before else {}
     inputs = {str(call.id): known[call.id] for call in calls if call.id in known}
     inputs |= _inputs(control, [call for call in calls if call.id not in known], cut=True)
@@ -51,23 +51,33 @@ def latest(control: Control, subject: Subject, before: Activity | None = None) -
 
 
 def failures(control: Control, subject: Subject) -> list[LatestFailure]:
-    """Return the latest failure of each socket and exception, the newest first; retried ones are left out."""
-    calls = replays.not_replayed(control, _newest(control, subject, FAILURES, (CallStatus.FAILED,)))
+    """Return the latest failure of each socket and exception, the newest first.
+
+    Failures that were retried are left out.
+    """
+    calls = replays.not_replayed(
+        control, _newest_calls(control, subject, FAILURES, (CallStatus.FAILED,))
+    )
     kinds = [(call.socket, call.failure.type if call.failure else "") for call in calls]
-    groups = [(calls[kinds.index(kind)], n) for kind, n in [*Counter(kinds).items()][:_GROUPS]]
+    newest_kinds = list(Counter(kinds).items())[:_GROUPS]
+    groups = [(calls[kinds.index(kind)], count) for kind, count in newest_kinds]
     inputs = _inputs(control, [call for call, _ in groups])
     return [LatestFailure(call, inputs.get(call.id), count) for call, count in groups]
 
 
-def _newest(
+def _newest_calls(
     control: Control, subject: Subject, limit: int, status: tuple[CallStatus, ...] = ()
 ) -> Sequence[Call]:
     calls: list[Call] = []
     for name in subject.processors:
-        which = CallFilter(
-            network=subject.network, processor=name, socket=subject.socket, status=status, limit=limit
-        )  # fmt: skip
-        calls += control.store.traffic.calls.page_after(which)[0]
+        call_filter = CallFilter(
+            network=subject.network,
+            processor=name,
+            socket=subject.socket,
+            status=status,
+            limit=limit,
+        )
+        calls += control.store.traffic.calls.page_after(call_filter)[0]
     if len(subject.processors) > 1:
         now = control.clock.now()
         calls.sort(key=lambda call: call.received_at or call.finished_at or now, reverse=True)

@@ -39,19 +39,25 @@ MAX_NAME = 80
 def pending(
     control: Control, network: str = "", name: str = "", limit: int = 1000, offset: int = 0
 ) -> list[Approval]:
-    """Return the calls that wait for a decision, oldest first; `name` is that of a processor or socket."""
+    """Return the calls that wait for a decision, oldest first.
+
+    `name` is that of a processor or socket.
+    """
     query = HeldQuery(network=scope(control, network), reason=HoldReason.APPROVAL)
     if name:
-        own = control.store.flows.sockets(query.network)
+        sockets = control.store.flows.sockets(query.network)
         queries = [
-            structs.replace(query, socket=s.queue) for s in own if name in (s.processor, s.name)
+            structs.replace(query, socket=socket.queue)
+            for socket in sockets
+            if name in (socket.processor, socket.name)
         ]
-        found = [call for part in queries for call in _undecided(control, part, limit + offset)]
-        return list(map(_approval, sorted(found, key=lambda call: call.since)[offset:][:limit]))
+        undecided = [call for part in queries for call in _undecided(control, part, limit + offset)]
+        return list(map(_approval, sorted(undecided, key=lambda call: call.since)[offset:][:limit]))
     return list(map(_approval, _undecided(control, query, limit, offset)))
 
 
 def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
+    """Return the held calls of a query that have no decision yet."""
     held = stored_calls.held_calls(control, query, limit=limit, offset=offset)
     decided = control.store.traffic.approvals.decisions([call.message.id for call in held])
     return [call for call in held if call.message.id not in decided]
@@ -61,14 +67,20 @@ def _approval(call: HeldCall) -> Approval:
     message = call.message
     network, socket = split_queue(call.socket)
     return Approval(
-        id=message.id, network=network, socket=socket, run_id=message.run_id, since=call.since,
+        id=message.id,
+        network=network,
+        socket=socket,
+        run_id=message.run_id,
+        since=call.since,
         expires_at=call.due_at,
-        value=Value(hide_links_in_body(message.body), message.content_type) if message.content_type else None,
-    )  # fmt: skip
+        value=Value(hide_links_in_body(message.body), message.content_type)
+        if message.content_type
+        else None,
+    )
 
 
 def find(control: Control, name: str) -> Approval:
-    """Return the waiting call with this ID or beginning of an ID, or the only one of the run with it.
+    """Return the waiting call with this ID or ID prefix, or the only one of the run with it.
 
     Raises:
         NotFound: there is no such call.
@@ -76,14 +88,14 @@ def find(control: Control, name: str) -> Approval:
     """
     call_id = name if is_id(name) else _whole_id(control, name)
     for query in (HeldQuery(ids=[call_id]), HeldQuery(run_id=call_id)):
-        found = _undecided(control, structs.replace(query, reason=HoldReason.APPROVAL), 20)
-        if len(found) > 1:
+        undecided = _undecided(control, structs.replace(query, reason=HoldReason.APPROVAL), 20)
+        if len(undecided) > 1:
             named = ", ".join(
-                f"{call.message.id[:12]} ({_approval(call).socket})" for call in found
+                f"{call.message.id[:12]} ({_approval(call).socket})" for call in undecided
             )
             raise Refused(f"several approvals wait in run {name}", remedy=f"name one of {named}")
-        if found:
-            return _approval(found[0])
+        if undecided:
+            return _approval(undecided[0])
     raise _not_waiting(control, call_id)
 
 
@@ -92,11 +104,11 @@ def _whole_id(control: Control, prefix: str) -> str:
         return calls.find(control, prefix).id
     except NotFound:
         # Its record has the former name of a renamed network, which a limited account cannot read.
-        found = control.store.traffic.approvals.ids_with(prefix)
-        query = HeldQuery(ids=found, reason=HoldReason.APPROVAL)
-        if len(found) != 1 or not _undecided(control, query, 1):
+        ids = control.store.traffic.approvals.ids_with(prefix)
+        query = HeldQuery(ids=ids, reason=HoldReason.APPROVAL)
+        if len(ids) != 1 or not _undecided(control, query, 1):
             raise
-        return found[0]
+        return ids[0]
 
 
 def _not_waiting(control: Control, call_id: str) -> Refused:
@@ -127,6 +139,7 @@ def decide(control: Control, name: str, verdict: Verdict, comment: str = "") -> 
 
 
 def _record(control: Control, approval: Approval, verdict: Verdict, comment: str) -> None:
+    """Store a decision and its entry in the history, in one transaction."""
     if len(comment) > MAX_COMMENT:
         raise InvalidInput(f"the comment has more than {MAX_COMMENT:,} characters")
     comment = printable(" ".join(comment.split()))
@@ -141,10 +154,13 @@ def _record(control: Control, approval: Approval, verdict: Verdict, comment: str
     def work() -> None:
         control.store.traffic.approvals.decide(decision)
         change_log.note(
-            control.with_comment(comment), verb, f"flowctl {verb} {approval.id}",
-            (f"call/{approval.id}",), f"call of {approval.socket} {verdict}",
+            control.with_comment(comment),
+            verb,
+            f"flowctl {verb} {approval.id}",
+            (f"call/{approval.id}",),
+            f"call of {approval.socket} {verdict}",
             network=approval.network,
-        )  # fmt: skip
+        )
 
     try:
         control.store.journal.run_locked(work)
@@ -193,7 +209,11 @@ def decide_by_link(control: Control, token: str, verdict: Verdict, name: str, co
     author = Author(who=f"{name} (link)", interface="link")
     # As with a token, the author is not the account of the server.
     rights = Token(
-        name=author.who, role=Role.OPERATOR, networks=(), created_by="",
-        created_at=approval.since, expires_at=approval.expires_at,
-    )  # fmt: skip
+        name=author.who,
+        role=Role.OPERATOR,
+        networks=(),
+        created_by="",
+        created_at=approval.since,
+        expires_at=approval.expires_at,
+    )
     _record(replace(control, author=author, token=rights), approval, verdict, comment)

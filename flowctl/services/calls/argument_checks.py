@@ -50,7 +50,8 @@ def check(
     """
     if not _problem(socket, payloads, is_delivery):
         return
-    # The known function may be that of earlier code: it is cached, and only running workers report a new one.
+    # The known function may be that of earlier code: it is cached, and only running workers report
+    # a new one.
     socket = control.store.flows.socket(socket.name, socket.network)
     if not health.unserved_reason(control, socket.network, socket.processor):
         check_loaded(socket, payloads, is_delivery=is_delivery)
@@ -64,24 +65,26 @@ def check_loaded(socket: Socket, payloads: Sequence[Payload], *, is_delivery: bo
 
 
 def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> str:
+    """Return what is wrong with the arguments in payloads; empty if nothing is."""
     if not (socket.task and socket.task.result) or socket.spec.wait_all:
         return ""
     arguments = socket.task.arguments
-    named = {item.name: item for item in arguments if item.kind != "VAR_KEYWORD"}
-    other = next((item for item in arguments if item.kind == "VAR_KEYWORD"), None)
-    needed = [item.name for item in arguments if not item.has_default]
-    if socket.spec.join.field and any(item.content_type != ARGUMENTS for item in payloads):
-        # The others come from elsewhere, and only the worker knows what a value without a name fills.
+    named = {declared.name: declared for declared in arguments if declared.kind != "VAR_KEYWORD"}
+    catch_all = next((declared for declared in arguments if declared.kind == "VAR_KEYWORD"), None)
+    needed = [declared.name for declared in arguments if not declared.has_default]
+    if socket.spec.join.field and any(payload.content_type != ARGUMENTS for payload in payloads):
+        # The others come from elsewhere, and only the worker knows what a value without a name
+        # fills.
         needed = []
-        payloads = [item for item in payloads if item.argument]
+        payloads = [payload for payload in payloads if payload.argument]
     try:
         for values in _calls(arguments, payloads):
-            check_names(values, values if other or is_delivery else named, needed, "argument")
+            check_names(values, values if catch_all or is_delivery else named, needed, "argument")
             for name, value in values.items():
-                schema = argument.schema if (argument := named.get(name, other)) else "{}"
+                schema = argument.schema if (argument := named.get(name, catch_all)) else "{}"
                 contract = _contract(schema.replace(_CLOSED, _OPEN) if is_delivery else schema)
-                if value is not ... and (found := contract.violations(value, name)):
-                    return str(found[0]).removeprefix("/")
+                if value is not ... and (violations := contract.violations(value, name)):
+                    return str(violations[0]).removeprefix("/")
     except Mismatch as error:
         return str(error)
     except ValueError:  # such as a pattern that only Python can read: the task decides
@@ -91,17 +94,20 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
 
 def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterator[dict[str, Any]]:
     """Yield the arguments of each call; `...` stands for a value that is not JSON."""
-    values = [json.loads(without_marks(item.body)) if _is_json(item) else ... for item in payloads]
-    if payloads and all(item.argument for item in payloads):
-        yield {item.argument: value for item, value in zip(payloads, values, strict=True)}
+    values = [
+        json.loads(without_marks(payload.body)) if _is_json(payload) else ...
+        for payload in payloads
+    ]
+    if payloads and all(payload.argument for payload in payloads):
+        yield {payload.argument: value for payload, value in zip(payloads, values, strict=True)}
         return
-    parameters = [(item.name, item.kind, item.has_default) for item in arguments]
-    for item, value in zip(payloads, values, strict=True):
-        is_named = item.content_type == ARGUMENTS and isinstance(value, dict)
-        if MARK in item.body:
+    parameters = [(argument.name, argument.kind, argument.has_default) for argument in arguments]
+    for payload, value in zip(payloads, values, strict=True):
+        is_named = payload.content_type == ARGUMENTS and isinstance(value, dict)
+        if MARK in payload.body:
             continue  # the task checks what references stand for
-        found: Any = value if is_named else arguments_of(value, parameters)
-        yield {name: ... if value is ... else part for name, part in found.items()}
+        by_name: Any = value if is_named else arguments_of(value, parameters)
+        yield {name: ... if value is ... else part for name, part in by_name.items()}
 
 
 def _is_json(payload: Payload) -> bool:
@@ -110,7 +116,10 @@ def _is_json(payload: Payload) -> bool:
 
 @lru_cache(maxsize=1000)
 def _contract(schema: str) -> Contract:
-    """Return a schema whose formats accept what the task does; those of libraries are left to the task."""
+    """Return a schema whose formats accept what the task does.
+
+    The formats of libraries are left to the task.
+    """
     formats: dict[str, Callable[[str], bool]] = {
         name: partial(_can_load, converter(_FORMATS.get(name, str)).load)
         for name in re.findall(r'"format":"([^"]+)"', schema)

@@ -1,4 +1,7 @@
-"""Backfills: runs for past due times of a schedule. They are recorded here, and sent by the scheduler."""
+"""Backfills: runs for past due times of a schedule.
+
+They are recorded here, and sent by the scheduler.
+"""
 
 from __future__ import annotations
 
@@ -85,21 +88,23 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
     is_caught_up = schedule.catchup is Catchup.ALL and not schedule.paused
     selected = [due for due in times if not (is_caught_up and due > anchor)]
-    words = [socket.name, "--from", start, *(["--to", end] if end else [])]
-    command = f"flowctl schedule backfill {shlex.join(words)}"
+    arguments = [socket.name, "--from", start]
+    if end:
+        arguments += ["--to", end]
+    command = f"flowctl schedule backfill {shlex.join(arguments)}"
 
     def work() -> tuple[Backfill, Entry | None]:
         missing = _without_runs(control, socket, schedule, selected)
         local = [due.astimezone(zone_of(schedule)) for due in missing]
-        done = Backfill(
+        backfill = Backfill(
             socket, local, len(times) - len(missing), _count_forgotten(control, socket, missing)
         )
         if not missing:
-            return done, None
+            return backfill, None
         store.scheduling.backfill(socket.queue, missing)
         entry = change_log.entry_of(control, "backfill", command, socket.network)
         objects = f"socket/{socket.name}", f"processor/{socket.processor}"
-        return done, replace(entry, objects=objects, result=done.sentence)
+        return backfill, replace(entry, objects=objects, result=backfill.sentence)
 
     return store.journal.keep(work)
 

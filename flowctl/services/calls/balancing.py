@@ -59,8 +59,8 @@ def hosts(control: Control, function: str) -> list[Socket]:
         place = modules.get((socket.network, socket.processor), "")
         return socket.spec.task == task and module in (place, place.partition(":")[0])
 
-    found = [socket for socket in sockets.list_sockets(control) if runs_task(socket)]
-    return sorted(found, key=lambda socket: (socket.network, socket.name)) or [first]
+    hosting = [socket for socket in sockets.list_sockets(control) if runs_task(socket)]
+    return sorted(hosting, key=lambda socket: (socket.network, socket.name)) or [first]
 
 
 def balance(control: Control, targets: Sequence[Socket], count: int) -> list[Socket]:
@@ -97,11 +97,11 @@ def send(
     ids = ids or call_ids("", "", range(len(payloads)))
     accepted: list[CallId] = []
     for target in targets:
-        mine = [index for index, socket in enumerate(chosen) if socket is target]
-        some = [payloads[index] for index in mine]
-        some_ids = [ids[index] for index in mine]
+        positions = [index for index, socket in enumerate(chosen) if socket is target]
+        share = [payloads[index] for index in positions]
+        share_ids = [ids[index] for index in positions]
         try:
-            accepted += calls.send(control, target, some, options, ids=some_ids)
+            accepted += calls.send(control, target, share, options, ids=share_ids)
         except FlowError as error:
             error.note_send(ids, accepted)
             raise
@@ -123,11 +123,11 @@ def broadcast(
     positions = range(len(payloads))
     ids = [keys.ids_of_send(control, target, options, positions) for target in targets]
     sent: list[tuple[CallId, Socket]] = []
-    for target, own in zip(targets, ids, strict=True):
+    for target, target_ids in zip(targets, ids, strict=True):
         try:
-            calls.send(control, target, payloads, options, ids=own)
+            calls.send(control, target, payloads, options, ids=target_ids)
         except FlowError as error:
-            error.note_send([id_ for some in ids for id_ in some], [id_ for id_, _ in sent])
+            error.note_send([id_ for group in ids for id_ in group], [id_ for id_, _ in sent])
             raise
-        sent += [(call_id, target) for call_id in own]
+        sent += [(call_id, target) for call_id in target_ids]
     return sent

@@ -116,17 +116,18 @@ def send(
 ) -> list[CallId]:
     """Send payloads to a socket and return the IDs of their calls, once they are durable.
 
-    All sends with the same key run the function once while the call is on record, whatever became of
-    it. Payloads for arguments share a run, so that they meet in a join by run. `ids` is as for `messages`.
+    All sends with the same key run the function once while the call is on record, whatever became
+    of it. Payloads for arguments share a run, so that they meet in a join by run. `ids` is as for
+    `messages`.
 
     Raises:
         PublishFailed: the queue refused some.
         Refused: the key belongs to a cancelled call, so nothing would run.
     """
     with sending(control, len(payloads)):
-        made = messages(control, socket, payloads, options, ids=ids)
-        send_messages(control, socket, made, options.delay)
-    return [message.id for message in made]
+        prepared = messages(control, socket, payloads, options, ids=ids)
+        send_messages(control, socket, prepared, options.delay)
+    return [message.id for message in prepared]
 
 
 def send_messages(control: Control, socket: Socket, made: Sequence[Message], delay: float) -> None:
@@ -166,9 +167,9 @@ def reuse_key(
 ) -> KeyCheck:
     """Prepare to send messages with a key.
 
-    Earlier calls whose messages expired or were purged have never run, and are reopened. Workers recognize
-    repeats, but two kinds must not be sent: one would overtake its delayed original, and a delayed one could
-    outlast the record of the call that has run.
+    Earlier calls whose messages expired or were purged have never run, and are reopened. Workers
+    recognize repeats, but two kinds must not be sent: one would overtake its delayed original, and
+    a delayed one could outlast the record of the call that has run.
     """
     ids = [message.id for message in made if message.keyed]
     if not ids:
@@ -178,17 +179,19 @@ def reuse_key(
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
-        own = [key for message in made for key in (message.run_id, alone(message.id))]
+        cancel_keys = [key for message in made for key in (message.run_id, alone(message.id))]
         failed = {call.id: call.run_id for call in ended if call.status is CallStatus.FAILED}
-        dropped = traffic.cancels.are_dropped([*own, *failed.values()], network=socket.network)
+        dropped = traffic.cancels.are_dropped(
+            [*cancel_keys, *failed.values()], network=socket.network
+        )
         cancelled = {
             message.id for message in made if dropped & {message.run_id, alone(message.id)}
         }
         unrun = {call.id for call in ended if call.is_unrun and not _has_waited(call)}
-        if again := sorted(unrun - cancelled):
-            traffic.retries.restore(again, sent_at=made[0].sent_at)
+        if to_reopen := sorted(unrun - cancelled):
+            traffic.retries.restore(to_reopen, sent_at=made[0].sent_at)
             with suppress(StateDenied):  # the worker replaces them in any case
-                traffic.keys.forget_inputs(socket.network, again)
+                traffic.keys.forget_inputs(socket.network, to_reopen)
         ran = {call.id: call.status for call in ended if call.id not in unrun}
         repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
         # A failure in a cancelled run can no longer be retried.
@@ -274,8 +277,8 @@ def sendable(
         InvalidInput: one refers to a stored value that the sender may not read.
     """
     payloads = with_checked_references(control, payloads)
-    for item in payloads:
-        if len(item.body) > LARGE or type(item) is ObjectPayload:
+    for payload in payloads:
+        if len(payload.body) > LARGE or type(payload) is ObjectPayload:
             from flowctl.services.values.payloads import store_payloads  # its imports take time
 
             return store_payloads(control, network, payloads, socket)
@@ -284,8 +287,8 @@ def sendable(
 
 def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Sequence[Payload]:
     """Return payloads whose references the sender may use; see `sent_references.checked`."""
-    for item in payloads:
-        if SIGN in item.body and MARK in item.body:
+    for payload in payloads:
+        if SIGN in payload.body and MARK in payload.body:
             from flowctl.services.values import sent_references  # its imports take time
 
             return sent_references.checked(control, payloads)
@@ -298,43 +301,49 @@ def _are_arguments(payloads: Sequence[Payload]) -> bool:
 
 def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]:
     """Return the call that has an outcome, if any, and a sentence about their state."""
-    known = [call for call_id in ids if (call := _status(control, call_id))]
+    known = [call for call_id in ids if (call := _record_of(control, call_id))]
     if known and all(call.status is CallStatus.JOINED for call in known):
         known = _receiving_calls(control, known[-1]) or known
     known = [successor_of(control, call) for call in known]
-    return next((call for call in known if is_outcome(call)), None), _sentence(control, known)
+    return next((call for call in known if is_outcome(call)), None), _state_sentence(control, known)
 
 
 def successor_of(control: Control, call: Call) -> Call:
-    """Return the call that ran instead of a superseded one, once it has ended; else the call itself."""
+    """Return the call that ran instead of a superseded one, once it has ended.
+
+    Otherwise the call itself is returned.
+    """
     if call.status is CallStatus.SUPERSEDED and call.failure:
-        later = _status(control, CallId(call.failure.call_id))
+        later = _record_of(control, CallId(call.failure.call_id))
         return later if later and is_outcome(later) else call
     return call
 
 
 def _receiving_calls(control: Control, joined: Call) -> list[Call]:
-    """Return the calls that may have received the value of a joined one: by a field, or in its run."""
+    """Return the calls that may have received a joined call's value: by a field, or in its run."""
     with suppress(StateDenied):  # callers read no events, and depend on the reply
         if links := control.store.traffic.joins.links([joined.id], JOINED_BY):
-            return list(filter(None, [_status(control, CallId(links[0][1]))]))
-    same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
-    found, _ = control.store.traffic.calls.page(same)
-    return [call for call in found if call.status is not CallStatus.JOINED]
+            return list(filter(None, [_record_of(control, CallId(links[0][1]))]))
+    same_run = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
+    candidates, _ = control.store.traffic.calls.page(same_run)
+    return [call for call in candidates if call.status is not CallStatus.JOINED]
 
 
-def _status(control: Control, call_id: CallId) -> Call | None:
+def _record_of(control: Control, call_id: CallId) -> Call | None:
     with suppress(NotFound):
         return control.store.traffic.calls.get(call_id)
     return None
 
 
 def is_outcome(call: Call) -> bool:
-    """Return whether a call has a result or a failure, which one that joined or was superseded has not."""
+    """Return whether a call has a result or a failure.
+
+    A call that joined or was superseded has neither.
+    """
     return call.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
 
-def _sentence(control: Control, known: Sequence[Call]) -> str:
+def _state_sentence(control: Control, known: Sequence[Call]) -> str:
     if not known:
         return QUEUED
     call = known[-1]
@@ -382,8 +391,8 @@ def refuse_unrecorded(control: Control, socket: Socket) -> None:
     """Refuse to wait for a result that will not be recorded.
 
     Raises:
-        Refused: the processor of this socket keeps no results, or one whose results leave the network that
-            the socket is an entry of.
+        Refused: the processor of this socket keeps no results, or one whose results leave the
+            network that the socket is an entry of.
     """
     exits = socket.exits if isinstance(socket, EntrySocket) else ()
     for name in dict.fromkeys(
@@ -463,25 +472,27 @@ def run(control: Control, name: str) -> list[Call]:
 def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Call]:
     """Return the calls of `run`, with what joins by a field have connected to it.
 
-    These are the runs in which its values continue, and `with_senders` the values of other runs with their senders.
+    These are the runs in which its values continue, and `with_senders` the values of other runs
+    with their senders.
     """
     traffic = control.store.traffic
-    found = run(control, name)
-    runs = {found[0].run_id}
-    unread = list(found)
+    traced = run(control, name)
+    runs = {traced[0].run_id}
+    unread = list(traced)
     while values := [call.id for call in unread if call.status is CallStatus.JOINED]:
         unread = []
         for _, other in traffic.joins.links(values, JOINED_BY)[:_MOST_LINKS]:
-            call = _status(control, CallId(other))
+            call = _record_of(control, CallId(other))
             if call and call.run_id not in runs and len(runs) <= _MOST_LINKS:
                 runs.add(call.run_id)
                 unread += traffic.calls.run(call.run_id)
-        found = unread + found  # the run that continues comes first
+        traced = unread + traced  # the run that continues comes first
     if not with_senders:
-        return found
-    known = {call.id: call for call in found}
-    joining = [call.id for call in found if call.argument or call.plug or not call.parent]
+        return traced
+    known = {call.id: call for call in traced}
+    joining = [call.id for call in traced if call.argument or call.plug or not call.parent]
     for _, other in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
-        while other and other not in known and (call := _status(control, CallId(other))):
-            known[call.id], other = structs.replace(call, output=""), call.parent
+        while other and other not in known and (call := _record_of(control, CallId(other))):
+            known[call.id] = structs.replace(call, output="")
+            other = call.parent
     return list(known.values())

@@ -1,6 +1,7 @@
 """Cancels calls and runs, and waits until no worker can start them any more.
 
-A cancellation has two steps, so that many of them wait only once: request all, then `await_workers`.
+A cancellation has two steps, so that many of them wait only once: request all, then
+`await_workers`.
 """
 
 from __future__ import annotations
@@ -51,33 +52,34 @@ def cancel_run(control: Control, name: str) -> Cancelled:
     Raises:
         NotFound: it is not even an ID.
     """
-    gone = request_run(control, name)
-    return run_outcome(gone, await_workers(control, [gone]))
+    cancelled = request_run(control, name)
+    return run_outcome(cancelled, await_workers(control, [cancelled]))
 
 
 def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     """Request the cancellation of a call or canvas, and return its ID.
 
-    Of a queued call there may be no record yet. Unless it `interrupts`, an attempt that runs may finish.
+    Of a queued call there may be no record yet. Unless it `interrupts`, an attempt that runs may
+    finish.
 
     Raises:
         NotFound: it is not even an ID.
         Refused: it has ended, or its value waits in a join.
     """
     control.refuse_readonly()
-    found: Call | None = None
+    call: Call | None = None
     with suppress(*_ignorable_errors(name)):
-        found = calls.find(control, name)
-    call_id = found.id if found else CallId(name)
+        call = calls.find(control, name)
+    call_id = call.id if call else CallId(name)
     traffic = control.store.traffic
-    is_canvas = found is not None and found.status is CallStatus.WAITING
+    is_canvas = call is not None and call.status is CallStatus.WAITING
 
     def act() -> None:
         if not is_canvas or not traffic.cancels.cancel_canvas(call_id):
             traffic.cancels.cancel(call_id, interrupts=interrupts)
 
     _cancel_and_record(
-        control, f"call/{call_id}", [found] if found else _find_queued(control, name), act
+        control, f"call/{call_id}", [call] if call else _find_queued(control, name), act
     )
     return call_id
 
@@ -91,12 +93,14 @@ def request_run(control: Control, name: str) -> Cancelled:
         NotFound: it is not even an ID.
     """
     control.refuse_readonly()
-    found: list[Call] = []
+    recorded: list[Call] = []
     with suppress(*_ignorable_errors(name)):
-        found = calls.run(control, name)
-    run_id = found[0].run_id if found else RunId(name)
+        recorded = calls.run(control, name)
+    run_id = recorded[0].run_id if recorded else RunId(name)
     act = partial(control.store.traffic.cancels.cancel_run, run_id)
-    return _cancel_and_record(control, f"run/{run_id}", found or _find_queued(control, name), act)
+    return _cancel_and_record(
+        control, f"run/{run_id}", recorded or _find_queued(control, name), act
+    )
 
 
 def _find_queued(control: Control, name: str) -> list[Call]:
@@ -116,15 +120,18 @@ def _find_queued(control: Control, name: str) -> list[Call]:
 
 
 def _cancel_and_record(
-    control: Control, subject: str, found: Sequence[Call], act: Callable[[], T]
+    control: Control, subject: str, affected: Sequence[Call], act: Callable[[], T]
 ) -> T:
-    """Cancel a call or a run by `act`, and write the entry in the same transaction; `found` are its calls."""
-    control.may_write(Right.SEND, *({call.network for call in found} or control.limits()))
+    """Cancel a call or a run by `act`, and write the entry in the same transaction.
+
+    `affected` are its calls.
+    """
+    control.may_write(Right.SEND, *({call.network for call in affected} or control.limits()))
 
     def work() -> T:
         value = act()
         call_changes.record(
-            control, "cancel", f"flowctl cancel {subject}", found, subject, "cancelled"
+            control, "cancel", f"flowctl cancel {subject}", affected, subject, "cancelled"
         )
         return value
 
@@ -137,16 +144,21 @@ def _ignorable_errors(name: str) -> list[type[Exception]]:
 
 
 def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> tuple[str, ...]:
-    """Wait until no worker will start what was requested to be cancelled; return those that did not confirm it."""
+    """Wait until no worker will start what was requested to be cancelled.
+
+    Returns the workers that did not confirm it.
+    """
     position = control.store.traffic.cancels.last_cancellation()
-    left = list(requested)
+    unended = list(requested)
     silent: tuple[str, ...] = ()
 
     def look() -> ConditionState:
         nonlocal silent
-        while left and _has_ended(control, left[-1]):
-            left.pop()
-        silent = tuple(control.store.worker_reports.unconfirmed_workers(position)) if left else ()
+        while unended and _has_ended(control, unended[-1]):
+            unended.pop()
+        silent = (
+            tuple(control.store.worker_reports.unconfirmed_workers(position)) if unended else ()
+        )
         return ConditionState(not silent, "")
 
     with suppress(TimedOut):
@@ -164,7 +176,10 @@ def _has_ended(control: Control, requested: CallId | Cancelled) -> bool:
 
 
 def _is_over(call: Call) -> bool:
-    """Return whether a worker ended the call; the steps of a canvas, which has no worker, may be queued."""
+    """Return whether a worker ended the call.
+
+    A canvas has no worker, and its steps may still be queued.
+    """
     return call.status in TERMINAL and bool(call.worker)
 
 
@@ -177,7 +192,8 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     """Return what became of a call after its cancellation; `silent` is from `await_workers`.
 
     Raises:
-        Refused: it had started, and ended or stored its value in a join before its worker cancelled it.
+        Refused: it had started, and ended or stored its value in a join before its worker cancelled
+            it.
     """
     call: Call | None = None
     # First: its record changes when it leaves the held calls.
@@ -187,7 +203,10 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
     if call and call.status in _TOO_LATE and not (is_held and call.status is CallStatus.WAITING):
         raise Refused(
             f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",
-            remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
+            remedy=(
+                f"use `flowctl cancel --run {call_id}` to cancel its whole run "
+                "with all queued calls"
+            ),
         )
     if call and _is_over(call):
         silent = ()

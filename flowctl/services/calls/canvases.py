@@ -1,7 +1,7 @@
 """Checks and sends canvases.
 
-The sender commits the tree and its first messages in one transaction, so the canvas continues if the
-sender fails: the scheduler publishes the remaining messages from the outbox.
+The sender commits the tree and its first messages in one transaction, so the canvas continues if
+the sender fails: the scheduler publishes the remaining messages from the outbox.
 """
 
 from __future__ import annotations
@@ -95,8 +95,8 @@ def send(
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
-    They are durable when this returns. Of the options, the key, the tags and the `RunAttributes` apply.
-    `first` is the position of the first payload among all with that key.
+    They are durable when this returns. Of the options, the key, the tags and the `RunAttributes`
+    apply. `first` is the position of the first payload among all with that key.
 
     Raises:
         InvalidInput: the tree cannot be, or it is too large.
@@ -127,7 +127,7 @@ def prepare(
     expects_reply: bool = False,
     composed: Composed | None = None,
 ) -> Begun:
-    """Return a canvas for each payload; with `expects_reply`, the outcomes are sent to this process.
+    """Return a canvas for each payload; with `expects_reply`, outcomes are sent to this process.
 
     `composed` is the composition of tasks that `program` belongs to, if any.
 
@@ -161,7 +161,7 @@ def prepare(
         )
         for id_ in ids
     ]
-    made = [
+    launches = [
         _launch(canvas, payload, now) for canvas, payload in zip(canvases, payloads, strict=True)
     ]
     roots = [Message.first(id_, NULL, options) for id_ in ids] if options.tags else []
@@ -169,7 +169,7 @@ def prepare(
     keyed = zip(ids, payloads, strict=True) if options.key else ()
     inputs = {id_: fingerprint_of_canvas(program, payload) for id_, payload in keyed}
     return Begun(
-        tuple(made),
+        tuple(launches),
         tuple(known),
         expects_reply=bool(reply_to),
         tags=tags,
@@ -289,24 +289,24 @@ def resolve_canvas(
     """
     check(program)
     socket_names = {node.socket for _, node in nodes(program) if isinstance(node, Step)}
-    found = {
+    targets = {
         name: sockets.find_target(control, _address(name, network)) for name in sorted(socket_names)
     }
-    for name, socket in found.items():
+    for name, socket in targets.items():
         if isinstance(socket, EntrySocket):
             raise InvalidInput(
                 f"{name} is a network, which cannot be a step of a canvas",
                 remedy="connect it with plugs",
             )
-    homes = {socket.network for socket in found.values()}
+    homes = {socket.network for socket in targets.values()}
     if network and network not in homes:  # the sender may know a former name
         network = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
     home = network or (homes.pop() if len(homes) == 1 else object_names.the_network(control))
     named: dict[str, str] = {
         name: socket.name if socket.network == home else socket.address
-        for name, socket in found.items()
+        for name, socket in targets.items()
     }
-    return rename_sockets(program, named), home, list(found.values())
+    return rename_sockets(program, named), home, list(targets.values())
 
 
 def _address(name: str, network: str) -> str:

@@ -1,6 +1,9 @@
-"""Answers the commands of Celery's `app.control` from the state of the cluster, for senders and for tasks.
+"""Answers the commands of Celery's `app.control` from the state of the cluster.
 
-Each deployment of a live agent is one of Celery's workers, named `PROCESSOR@HOST`; also an idle one without a process.
+Both senders and tasks use it.
+
+Each deployment of a live agent is one of Celery's workers, named `PROCESSOR@HOST`; also an idle one
+without a process.
 """
 
 from __future__ import annotations
@@ -52,7 +55,9 @@ def answer(
     command: Mapping[str, Any],
     revoke: Callable[[CallId, bool], object],
 ) -> dict[str, object]:
-    """Carry out a command, and return the replies by worker; `revoke` gets a call, and whether to interrupt it.
+    """Carry out a command, and return the replies by worker.
+
+    `revoke` gets a call, and whether to interrupt it.
 
     Raises:
         Refused: flowctl has no such command.
@@ -89,7 +94,9 @@ def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
     former = control.store.renaming.history().former([queue_prefix(network)])
     names = [network, *(name.removesuffix(".") for name in former)]
     ids = {own_call_id(name, task_id) for name in names}
-    sends = [send for own in ids for send in traffic.entries.members(network, sends_id(own))]
+    sends = [
+        send for call_id in ids for send in traffic.entries.members(network, sends_id(call_id))
+    ]
     ids |= {send.id.partition("/")[2] for send in sends}
     ended = {call.id for call in traffic.calls.ended_calls(list(ids))}
     return [CallId(id_) for id_ in sorted(ids - ended)]
@@ -100,6 +107,7 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def _serving(control: Control, network: str) -> dict[str, Deployment]:
+    """Return the running deployments of Celery's processors by their name as a Celery worker."""
     fleet = control.store.fleet
     since = control.clock.now() - _SILENCE
     hosts = {node.name: node.hostname for node in fleet.nodes()}
@@ -109,14 +117,16 @@ def _serving(control: Control, network: str) -> dict[str, Deployment]:
         if agent.status in (AgentStatus.RUNNING, AgentStatus.DRAINING)
         and agent.heartbeat_at > since
     }
-    own = {p.name for p in control.store.flows.processors(network) if p.spec.source.celery}
-    found: dict[str, Deployment] = {}
+    celery_processors = {
+        p.name for p in control.store.flows.processors(network) if p.spec.source.celery
+    }
+    by_name: dict[str, Deployment] = {}
     for deployment in fleet.deployments(network):
         is_running = deployment.status in (DeploymentStatus.RUNNING, DeploymentStatus.UPDATING)
-        if is_running and deployment.agent in live and deployment.processor in own:
+        if is_running and deployment.agent in live and deployment.processor in celery_processors:
             name = f"{deployment.processor}@{live[deployment.agent]}"
-            found[f"{name}.{deployment.agent}" if name in found else name] = deployment
-    return found
+            by_name[f"{name}.{deployment.agent}" if name in by_name else name] = deployment
+    return by_name
 
 
 def _registered(node: _Node) -> list[str]:
@@ -125,7 +135,7 @@ def _registered(node: _Node) -> list[str]:
 
 
 def _queues(node: _Node) -> list[dict[str, str]]:
-    """Return the queue of a worker, and those whose processors are scaled up when a task arrives."""
+    """Return the queue of a worker, and those whose processors scale up when a task arrives."""
     names = [
         processor.name
         for processor in node.control.store.flows.processors(node.deployment.network)
@@ -143,20 +153,29 @@ def _active(node: _Node) -> list[dict[str, object]]:
         network=network, processor=processor, status=(CallStatus.RUNNING,), limit=_MOST_ACTIVE
     )
     calls = node.control.store.traffic.calls.page(running)[0]
-    tasks = {s.name: s.spec.task for s in node.control.store.flows.sockets(network, processor)}
-    own = [call for call in calls if call.agent == node.deployment.agent]
-    return [_request(call, tasks.get(call.socket, ""), node.name) for call in own]
+    tasks = {
+        socket.name: socket.spec.task
+        for socket in node.control.store.flows.sockets(network, processor)
+    }
+    on_agent = [call for call in calls if call.agent == node.deployment.agent]
+    return [_request(call, tasks.get(call.socket, ""), node.name) for call in on_agent]
 
 
 def _request(call: Call, task: str, hostname: str) -> dict[str, object]:
+    """Return a running call in the form in which Celery reports a request."""
     started = call.started_at.timestamp() if call.started_at else None
     identity = {"id": task_id_of(call.id), "name": task, "type": task, "hostname": hostname}
     return {**identity, "time_start": started, "acknowledged": False}
 
 
 def _query(node: _Node) -> dict[str, object]:
+    """Return the running calls among the requested tasks, by task ID."""
     ids = {task_id_of(call_id_of(id_)): id_ for id_ in _as_list(node.arguments["ids"])}
-    return {ids[str(r["id"])]: ["active", r] for r in _active(node) if r["id"] in ids}
+    return {
+        ids[str(request["id"])]: ["active", request]
+        for request in _active(node)
+        if request["id"] in ids
+    }
 
 
 _REPLIES: dict[str, Callable[[_Node], object]] = {

@@ -1,7 +1,7 @@
 """The states of Django's tasks, from the records of their calls and from entries.
 
-A call is recorded only when it has run for a while, and its input only at its end. So each task gets an entry
-with its input when it is enqueued, and one for each failed attempt.
+A call is recorded only when it has run for a while, and its input only at its end. So each task
+gets an entry with its input when it is enqueued, and one for each failed attempt.
 """
 
 from __future__ import annotations
@@ -74,15 +74,15 @@ def read(control: Control, network: str, call_id: str) -> TaskState | None:
         input=_python_value(control, given),
         status=status,
         result=_python_value(control, result),
-        sent_at=_text(call.sent_at),
-        started_at=_text(call.started_at),
-        finished_at=_text(None if status == "READY" else call.finished_at),
+        sent_at=_time_text(call.sent_at),
+        started_at=_time_text(call.started_at),
+        finished_at=_time_text(None if status == "READY" else call.finished_at),
         attempts=_attempts(call, [entries.get(id_) for id_ in attempts]),
     )
 
 
 def _recorded_input(control: Control, call_id: str, call: Call | None) -> Value | None:
-    """Return the input of a call that Django did not send, or whose entry has expired during its delay."""
+    """Return the input of a call that Django did not send, or whose entry expired in its delay."""
     if call and (given := control.store.traffic.calls.input(call_id)):
         return given
     timer = stored_calls.timer_of(control, call_id, with_payload=True)
@@ -90,16 +90,17 @@ def _recorded_input(control: Control, call_id: str, call: Call | None) -> Value 
 
 
 def _attempts(call: Call, stored: list[str | None]) -> list[Attempt]:
+    """Return the attempts of a call, from their stored entries and its record."""
     *earlier, last = [Attempt(*json.loads(text)) if text else None for text in stored]
-    found = [attempt or Attempt(_UNKNOWN_WORKER) for attempt in earlier]
+    attempts = [attempt or Attempt(_UNKNOWN_WORKER) for attempt in earlier]
     if failure := call.failure:
         text = f"{failure.type}: {failure.message}\n"
         is_stored = last and call.started_at
         return [
-            *found,
+            *attempts,
             last if last and is_stored else Attempt("", exception_path(failure.type), text),
         ]
-    return [*found, Attempt(call.worker)] if call.started_at else found
+    return [*attempts, Attempt(call.worker)] if call.started_at else attempts
 
 
 def _task_of(control: Control, call: Call) -> str:
@@ -117,5 +118,5 @@ def _python_value(control: Control, value: Value | None) -> Any:
     return value and (json.loads(value.body) if is_json else value.body.decode(errors="replace"))
 
 
-def _text(time: datetime | None) -> str:
+def _time_text(time: datetime | None) -> str:
     return time.isoformat() if time else ""

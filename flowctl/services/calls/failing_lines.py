@@ -17,7 +17,7 @@ _FRAME = re.compile(r'^[ |]*File "(.+)", line (\d+).*\n[ |]*(.*)', re.MULTILINE)
 def latest_failure(
     control: Control, network: str, processor: str, socket: str = "", exception: str = ""
 ) -> Call | None:
-    """Return the latest failed call of a processor, or of one of its sockets, that was not retried."""
+    """Return the latest failed call of a processor, or of one socket, that was not retried."""
     call_filter = CallFilter(network=network, limit=1)
     which = replays.Choice(processor=processor, socket=socket, type=exception, filter=call_filter)
     return next(iter(replays.failures(control, which)), None)
@@ -40,5 +40,7 @@ def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
     if not frames:
         return 0
     _, number, quoted = frames[-1]
-    same = [n for n, row in enumerate(code.split("\n"), 1) if row.strip() == quoted.strip() != ""]
-    return min(same, key=lambda found: abs(found - int(number)), default=0)
+    matching = [
+        n for n, row in enumerate(code.split("\n"), 1) if row.strip() == quoted.strip() != ""
+    ]
+    return min(matching, key=lambda candidate: abs(candidate - int(number)), default=0)

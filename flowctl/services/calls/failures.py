@@ -1,4 +1,4 @@
-"""Failures grouped by socket and exception, with their dead letters and what they have in common."""
+"""Failures grouped by socket and exception, with their dead letters and common traits."""
 
 from __future__ import annotations
 
@@ -65,17 +65,20 @@ def message_of(call: Call) -> str:
 
 
 def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Call]]:
-    found: dict[ErrorKind, list[Call]] = {}
+    by_kind: dict[ErrorKind, list[Call]] = {}
     chosen = replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST)))
     for call in reported_failures.at_steps(control, chosen):
-        found.setdefault(kind_of(call), []).append(call)
-    return found
+        by_kind.setdefault(kind_of(call), []).append(call)
+    return by_kind
 
 
 def _group(
-    network: str, socket: str, kind: str, calls: list[Call],
+    network: str,
+    socket: str,
+    kind: str,
+    calls: list[Call],
     letters: Mapping[tuple[str, str], int] | None,
-) -> FailureGroup:  # fmt: skip
+) -> FailureGroup:
     newest = calls[0]
     held = None if letters is None else letters.get((network, socket), 0)
     return FailureGroup(
@@ -84,6 +87,7 @@ def _group(
 
 
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
+    """Return the number of dead letters by network and socket; None without the broker."""
     sockets: dict[str, Socket] = {
         dead_queue(socket.queue): socket for socket in control.store.flows.sockets(network)
     }
@@ -121,7 +125,10 @@ def of_letter(control: Control, name: str) -> Failure | None:
 
 
 def is_explainable(kind: ErrorKind) -> bool:
-    """Return False for dead letters without records, and for a canvas, which repeats the failure of its step."""
+    """Return whether a kind of error can be explained.
+
+    Dead letters without records cannot, nor can a canvas, which repeats the failure of its step.
+    """
     _, socket, exception = kind
     return "." in socket and bool(exception)
 
@@ -131,45 +138,52 @@ def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation],
 
     The second value names what was left out, if anything.
     """
-    found = _by_kind(control, which)
-    kinds = sorted(filter(is_explainable, found), key=lambda kind: -len(found[kind]))
+    by_kind = _by_kind(control, which)
+    kinds = sorted(filter(is_explainable, by_kind), key=lambda kind: -len(by_kind[kind]))
     explained = [
-        explain_kind(control, kind, message_of(found[kind][0]), which.filter)
+        explain_kind(control, kind, message_of(by_kind[kind][0]), which.filter)
         for kind in kinds[:MOST_EXPLAINED]
     ]
     if more := len(kinds[MOST_EXPLAINED:]):
         return explained, f"{more} more of the {len(kinds)} kinds of errors were not explained"
-    is_cut = sum(map(len, found.values())) == MOST and not (which.socket and which.type)
-    return explained, f"only errors among the newest {MOST:,} failures were explained" * is_cut
+    is_cut = sum(map(len, by_kind.values())) == MOST and not (which.socket and which.type)
+    if is_cut:
+        return explained, f"only errors among the newest {MOST:,} failures were explained"
+    return explained, ""
 
 
 def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilter) -> Explanation:
-    """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
+    """Compare the failed calls of a kind with the successful calls of their socket.
+
+    Both match `within`.
+    """
     network, socket, exception = kind
     processor = processor_of(SocketName(socket))
     which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
     draw = control.store.call_samples.draw
-    bad = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)
-    good = draw(replace(which, status=(CallStatus.FINISHED,)), _SUCCESSFUL_SAMPLE)
+    failed = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)
+    successful = draw(replace(which, status=(CallStatus.FINISHED,)), _SUCCESSFUL_SAMPLE)
     try:
-        found = compare(_with_inputs(control, bad), _with_inputs(control, good), error)
+        comparison = compare(
+            _with_inputs(control, failed), _with_inputs(control, successful), error
+        )
     except StateDenied:
-        found = compare(bad, good, error, has_inputs=False)
+        comparison = compare(failed, successful, error, has_inputs=False)
     with suppress(NotFound):
         if control.store.flows.processor(processor, network).spec.track is not Track.ALL:
             note = f"successful calls are recorded only with `track: all`, which {processor} lacks"
-            found = found._replace(notes=(*found.notes, note))
+            comparison = comparison._replace(notes=(*comparison.notes, note))
     return Explanation(
-        network=network, socket=socket, type=exception, error=error, **found._asdict()
+        network=network, socket=socket, type=exception, error=error, **comparison._asdict()
     )
 
 
 def _with_inputs(control: Control, sample: CallSample) -> CallSample:
     calls: list[SampledCall] = []
     size = 0
-    for some in call_pages.by_input_size(control, sample.calls, _CHUNK):
-        inputs = control.store.traffic.calls.inputs([call.id for call in some])
-        calls += [replace(call, input=inputs[call.id]) for call in some if call.id in inputs]
+    for chunk in call_pages.by_input_size(control, sample.calls, _CHUNK):
+        inputs = control.store.traffic.calls.inputs([call.id for call in chunk])
+        calls += [replace(call, input=inputs[call.id]) for call in chunk if call.id in inputs]
         size += sum(len(value.body) for value in inputs.values() if value)
         if size > (_SAMPLE_BYTES if len(calls) >= _CHUNK else _MOST_SAMPLE_BYTES):
             break

@@ -31,25 +31,25 @@ def set_gate(control: Control, address: str, *, closed: bool) -> Processor:
         Refused: the processor is not a gate.
     """
     control.refuse_readonly()
-    found = processors.find(control, address)
-    control.may_write(Right.OPERATE, found.network)
-    word = "close" if closed else "open"
+    gate = processors.find(control, address)
+    control.may_write(Right.OPERATE, gate.network)
+    verb = "close" if closed else "open"
     return change_log.record_network_change(
         control,
-        found.network,
-        word,
-        f"flowctl gate {word} {found.address}",
-        lambda: control.store.flows.set_gate(found.network, found.name, closed=closed),
-        changes=[found.name],
+        gate.network,
+        verb,
+        f"flowctl gate {verb} {gate.address}",
+        lambda: control.store.flows.set_gate(gate.network, gate.name, closed=closed),
+        changes=[gate.name],
     )
 
 
 def gates(control: Control, network: str = "") -> list[GateRow]:
     """Return the gates of a network, or of all, with the number of messages waiting at each."""
-    found = [
+    all_gates = [
         p for p in processors.list_processors(control, network) if p.spec.type is ProcessorType.GATE
     ]
-    entries = {gate.id: _entries(control, gate) for gate in found}
+    entries = {gate.id: _entries(control, gate) for gate in all_gates}
     held = queues.count_waiting(control, [name for names in entries.values() for name in names])
     return [
         GateRow(
@@ -59,7 +59,7 @@ def gates(control: Control, network: str = "") -> list[GateRow]:
             waiting=sum(held.get(name, 0) for name in entries[gate.id]),
             status=gate.status,
         )
-        for gate in found
+        for gate in all_gates
     ]
 
 
@@ -78,8 +78,8 @@ def emit(control: Control, address: str, name: str = "") -> list[CallId]:
         InvalidInput: the processor is not of type data.
         NotFound: it has no socket of that name.
     """
-    found = _data(control, address)
-    sockets = control.store.flows.sockets(found.network, found.name)
+    processor = _data_processor(control, address)
+    sockets = control.store.flows.sockets(processor.network, processor.name)
     chosen = [socket for socket in sockets if name in ("", socket.spec.name, socket.name)]
     if not chosen:
         known = [socket.spec.name for socket in sockets]
@@ -89,12 +89,12 @@ def emit(control: Control, address: str, name: str = "") -> list[CallId]:
 
 def objects(control: Control, address: str) -> list[DataRow]:
     """Return the objects of a data processor, including those of its module without a socket."""
-    found = _data(control, address)
-    sockets = control.store.flows.sockets(found.network, found.name)
+    processor = _data_processor(control, address)
+    sockets = control.store.flows.sockets(processor.network, processor.name)
     taken = {socket.spec.task for socket in sockets}
     rows = [DataRow(_object_of(socket), socket.name) for socket in sockets]
     return rows + [
-        DataRow(name, "") for name in _assigned_names(control, found) if name not in taken
+        DataRow(name, "") for name in _assigned_names(control, processor) if name not in taken
     ]
 
 
@@ -102,12 +102,12 @@ def _object_of(socket: Socket) -> str:
     return str(socket.spec.inline.kind) if socket.spec.inline else socket.spec.task
 
 
-def _assigned_names(control: Control, found: Processor) -> Sequence[str]:
+def _assigned_names(control: Control, processor: Processor) -> Sequence[str]:
     from flowctl.recipe.syntax.functions import SyntaxProblem, assigned_names
     from flowctl.services.networks.recipes import module_text
 
-    text = module_text(control, found.network, found.spec.source)
-    if text is None or found.spec.source.kind is SourceKind.COMMAND:
+    text = module_text(control, processor.network, processor.spec.source)
+    if text is None or processor.spec.source.kind is SourceKind.COMMAND:
         return ()
     try:
         return assigned_names(text[0])
@@ -124,7 +124,7 @@ def add_object(
         InvalidInput: the processor is not of type data, or the object is not valid JSON or CSV.
         RecipeError: its module has no such object.
     """
-    found = _data(control, address)
+    processor = _data_processor(control, address)
     if inline and inline.kind is InlineKind.JSON:
         inline = Inline(kind=inline.kind, text=json_text.normalize(inline.text).decode())
     if inline and inline.kind is InlineKind.CSV:
@@ -133,16 +133,16 @@ def add_object(
         except ValueError as error:
             raise InvalidInput(str(error)) from error
     spec = SocketSpec(name=name, task="" if inline else task or name, inline=inline)
-    change = network_edits.with_socket(found.name, spec)
-    network_edits.carry_out(control, network_edits.edit(control, found.network, change))
-    return socket_name(found.name, name)
+    change = network_edits.with_socket(processor.name, spec)
+    network_edits.carry_out(control, network_edits.edit(control, processor.network, change))
+    return socket_name(processor.name, name)
 
 
-def _data(control: Control, address: str) -> Processor:
-    found = processors.find(control, address)
-    if found.spec.type is not ProcessorType.DATA:
+def _data_processor(control: Control, address: str) -> Processor:
+    processor = processors.find(control, address)
+    if processor.spec.type is not ProcessorType.DATA:
         raise InvalidInput(
-            f"{found.name} is not a data processor, its type is {found.spec.type}",
+            f"{processor.name} is not a data processor, its type is {processor.spec.type}",
             remedy="list data processors: flowctl ls processors --filter type=data",
         )
-    return found
+    return processor

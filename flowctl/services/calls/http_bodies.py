@@ -78,7 +78,7 @@ def is_form(body: bytes, content_type: str) -> bool:
 
 def is_text_or_bytes(content_type: str) -> bool:
     """Return whether `payload_of` returns such a body as one text, or unchanged."""
-    kind = _kind(content_type)
+    kind = _media_type(content_type)
     return not (kind in ("", JSON, FORM, MULTIPART) or kind.endswith("+json"))
 
 
@@ -95,7 +95,7 @@ def payload_of(
         UnsupportedType: its charset is unknown.
         TooLarge: a form has more than `MAX_FIELDS` fields.
     """
-    kind = _kind(content_type)
+    kind = _media_type(content_type)
     header = MimeHeaders()
     header["content-type"] = content_type[:_MAX_HEADER]
     charset = _parameter(header, "charset")
@@ -114,15 +114,16 @@ def payload_of(
     return calls.text_payload(_text(body, charset)) if is_text else calls.bytes_payload(body)
 
 
-def _kind(content_type: str) -> str:
+def _media_type(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 
 
 def _parameter(headers: MimeHeaders, name: str, header: str = "content-type") -> str:
+    """Return a parameter of a header, such as the charset; empty if it is missing."""
     try:
-        found = [value for key, value in headers.get_params([], header) if key.lower() == name]
+        values = [value for key, value in headers.get_params([], header) if key.lower() == name]
         # `filename*` is a tuple; senders put a substitute in ASCII before it.
-        return collapse_rfc2231_value(max(found, key=lambda v: isinstance(v, tuple), default=""))
+        return collapse_rfc2231_value(max(values, key=lambda v: isinstance(v, tuple), default=""))
     except (ValueError, TypeError) as error:
         raise InvalidInput(f"invalid {name} in the header {header}") from error
 
@@ -156,10 +157,10 @@ def _json(body: bytes | str, read_json: _ReadJson) -> Payload:
 
 def _form(fields: Iterable[tuple[str, object]]) -> Payload:
     """Return an object of fields; the values of a repeated name are a list."""
-    found: dict[str, list[object]] = {}
+    by_name: dict[str, list[object]] = {}
     for name, value in fields:
-        found.setdefault(name, []).append(value)
-    form = {name: values if values[1:] else values[0] for name, values in found.items()}
+        by_name.setdefault(name, []).append(value)
+    form = {name: values if values[1:] else values[0] for name, values in by_name.items()}
     return Payload(body=json_values.dump(form).encode())
 
 
@@ -169,6 +170,7 @@ def _check_count(fields: int) -> None:
 
 
 def _fields(body: bytes, charset: str) -> Iterator[tuple[str, object]]:
+    """Yield the names and values of a form in the syntax of URLs."""
     _check_count(body.count(b"&") + 1)
     for field in filter(None, body.rstrip(b"\r\n").replace(b"+", b" ").split(b"&")):
         name, _, value = field.partition(b"=")

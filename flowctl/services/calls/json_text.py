@@ -42,7 +42,7 @@ def normalize(content: str | bytes) -> bytes:
         raise _not_json(_repeated_key(text), "remove or rename one of them") from error
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
-        raise _not_json(f"{_place(text, error.pos)}: {reason}", remedy) from error
+        raise _not_json(f"{_position_text(text, error.pos)}: {reason}", remedy) from error
     except UnicodeEncodeError as error:
         half = ascii(error.object[error.start]).strip("'")
         raise _not_json(f"{half} is half a character", "remove it, or complete it") from error
@@ -51,14 +51,16 @@ def normalize(content: str | bytes) -> bytes:
 
 
 def with_whole_characters(content: str | bytes) -> str | bytes:
-    r"""Return JSON text with U+FFFD for each half of a character, as JavaScript writes for a cut emoji.
+    r"""Return JSON text with U+FFFD for each half of a character.
+
+    JavaScript writes such a half for a cut emoji.
 
     >>> print(with_whole_characters(r'["\ud83d\ude00", "\ud83d", "\\ud83d"]'))
     ["\ud83d\ude00", "\ufffd", "\\ud83d"]
     """
     if isinstance(content, bytes):
         return str(with_whole_characters(content.decode("latin-1"))).encode("latin-1")
-    return re.sub(_ESCAPE, lambda found: r"\ufffd" if found["half"] else found[0], content)
+    return re.sub(_ESCAPE, lambda escape: r"\ufffd" if escape["half"] else escape[0], content)
 
 
 def refuse_deep(body: bytes) -> None:
@@ -86,7 +88,7 @@ def _not_json(reason: str, remedy: str = _REMEDY) -> InvalidInput:
     return InvalidInput(f"the data is not JSON: {reason}", remedy=remedy)
 
 
-def _place(text: str, position: int) -> str:
+def _position_text(text: str, position: int) -> str:
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
     return f"line {line}, column {column}" if "\n" in text.strip() else f"column {column}"
@@ -97,9 +99,8 @@ _TOKEN = r'"(?:[^"\\]|\\.)*"|[][{},:]'
 
 def _repeated_key(text: str) -> str:
     """Return the first repeated key of some JSON text and its place."""
-    levels: list[
-        dict[str, int] | None
-    ] = []  # the keys of objects with their positions; None: a list
+    # For each open object, its keys with their positions; None for an open list.
+    levels: list[dict[str, int] | None] = []
     before = ""
     for token in re.finditer(_TOKEN, text):
         mark = token[0][0]
@@ -110,7 +111,10 @@ def _repeated_key(text: str) -> str:
         elif mark == '"' and before in "{," and levels and (keys := levels[-1]) is not None:
             first = keys.setdefault(json.loads(token[0]), token.start())
             if first != token.start():
-                return f"{_place(text, token.start())}: the key {token[0]} is already at {_place(text, first)}"
+                return (
+                    f"{_position_text(text, token.start())}: "
+                    f"the key {token[0]} is already at {_position_text(text, first)}"
+                )
         before = mark
     return "an object has a duplicate key"
 
@@ -128,6 +132,6 @@ def _cause(error: json.JSONDecodeError) -> tuple[str, str]:
     if not rest.strip():
         return "the value is not complete", "with --each, write each value on one line: jq -c"
     for pattern, reason, remedy in _CAUSES:
-        if found := re.match(pattern, rest):
-            return reason.format(found[0]), remedy
+        if match := re.match(pattern, rest):
+            return reason.format(match[0]), remedy
     return error.msg[0].lower() + error.msg[1:], _REMEDY

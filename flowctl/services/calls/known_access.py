@@ -1,7 +1,7 @@
 """A copy of what the HTTP API needs to accept a send while the database is unreachable.
 
-It is renewed also without requests. Otherwise a token or an address that was revoked long ago would work again
-in an outage.
+It is renewed also without requests. Otherwise a token or an address that was revoked long ago would
+work again in an outage.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _RENEWAL_TIMEOUT = 5.0
 
 
 class KnownAccess:
-    """Reads tokens, webhooks and their secrets from the database, and in an outage from the copy."""
+    """Reads tokens, webhooks and their secrets from the database, or in an outage from the copy."""
 
     def __init__(self) -> None:
         self._tokens = LastKnown[Token]()

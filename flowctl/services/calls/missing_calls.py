@@ -20,7 +20,7 @@ from flowctl.system.backoff import Backoff
 CANCELLED_WITHIN = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""
 SEARCH_INTERVAL = 10.0
-"""Seconds before the first search for the message of a call, and between searches until it is found."""
+"""Seconds before the first search for a call's message, and between searches until it is found."""
 _SHORT_QUEUE = 1000
 _CANCELLED = Failure(type="cancelled", message="a user cancelled it while it was queued")
 
@@ -38,7 +38,11 @@ class MissingCall:
         self._is_unknown: bool | None = None
 
     def cancelled_outcome(self, control: Control, *, at_once: bool = False) -> Answer | None:
-        """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
+        """Return the outcome if the calls were cancelled.
+
+        Unless `at_once` is set, that must be so long ago that they would be recorded if they had
+        run.
+        """
         if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
             return None
         return Answer(
@@ -74,7 +78,10 @@ class MissingCall:
         return answer
 
     def refuse_unknown(self, control: Control) -> None:
-        """Raise `NotFound` at once if the call is in no queue; this searches only until it has found a message."""
+        """Raise `NotFound` at once if the call is in no queue.
+
+        This searches only until it has found a message.
+        """
         if self._is_unknown is not False:
             self._is_unknown = self.is_unknown(control)
         if self._is_unknown:
@@ -85,11 +92,17 @@ class MissingCall:
             "call",
             self._ids[-1],
             message=f"call {self._ids[-1]} is neither queued nor on record, so no result will come",
-            remedy="its record was deleted or never kept (`track`), or the broker dropped it: flowctl doctor",
+            remedy=(
+                "its record was deleted or never kept (`track`), or the broker dropped it: "
+                "flowctl doctor"
+            ),
         )
 
     def is_unknown(self, control: Control) -> bool:
-        """Return whether the call is certainly in no queue; False if a search would disturb or miss it."""
+        """Return whether the call is certainly in no queue.
+
+        Returns False if a search would disturb consumers, or could miss the message.
+        """
         try:
             if not is_id(self._ids[-1]) or self._is_searchable(control):
                 queued.find(control, self._ids[-1])
@@ -100,6 +113,7 @@ class MissingCall:
         return False
 
     def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
+        """Search the queues once; return the outcome if the call was ended without running."""
         if not self._is_searchable(control):
             return None
         try:

@@ -27,14 +27,17 @@ def on_record(control: Control, ended: Call) -> Answer:
     if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
         return answer
     try:
-        found = control.store.traffic.calls.result(ended.id)
+        result = control.store.traffic.calls.result(ended.id)
     except NotFound as error:
         raise _explain_missing(control, ended, error) from error
-    return replace(answer, result=found)
+    return replace(answer, result=result)
 
 
 def _failure_of(control: Control, call: Call) -> Failure | None:
-    """Return the failure of a call; a task that sends a cancelled key again gets the ID of the cancelled call."""
+    """Return the failure of a call.
+
+    A task that sends a cancelled key again gets the ID of the cancelled call.
+    """
     if call.status is not CallStatus.CANCELLED or call.failure is None or call.duration:
         return call.failure
     latest = control.store.traffic.keys.present(call.network, [call.id])[call.id]
@@ -62,7 +65,10 @@ def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFoun
 
 
 def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
-    """Return the outcomes of the calls that ended, except joined ones; superseded ones have those of later calls."""
+    """Return the outcomes of the calls that ended, except joined ones.
+
+    A superseded call has the outcome of the later call.
+    """
     rows = control.store.traffic.calls.outcomes(ids)
     answers = {
         call.id: Answer(
@@ -70,10 +76,10 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             socket=call.socket,
             status=call.status,
             failure=_failure_of(control, call),
-            result=found,
+            result=result,
         )
-        for call, found in rows
-        if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
+        for call, result in rows
+        if calls.is_outcome(call) and (result or call.status is not CallStatus.FINISHED)
     }
     successors = {
         call.id: CallId(call.failure.call_id)

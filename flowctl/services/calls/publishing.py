@@ -60,13 +60,15 @@ def publish(
     meanwhile: Callable[[], object] | None = None,
     may_be_offered: bool = False,
 ) -> None:
-    """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
+    """Send messages, and return when they are durable.
 
-    `meanwhile` returns whether the reply has arrived. With a `delay` in seconds, they wait in the database. If a
-    message `may_be_offered` to its consumer, this also returns when its outcome is recorded.
+    `meanwhile` is called before waiting for that, and returns whether the reply has arrived. With a
+    `delay` in seconds, the messages wait in the database. If a message `may_be_offered` to its
+    consumer, this also returns when its outcome is recorded.
 
     Raises:
-        PublishFailed: the queue refused some. This and all other errors have the `outcomes` of the messages.
+        PublishFailed: the queue refused some. This and all other errors have the `outcomes` of the
+            messages.
     """
     with sending(control, len(made)):
         try:
@@ -79,39 +81,40 @@ def publish(
 def _publish_with_tags(
     control: Control,
     socket: Socket,
-    made: Sequence[Message],
+    messages: Sequence[Message],
     delay: float,
     meanwhile: Callable[[], object] | None,
     may_be_offered: bool,
 ) -> None:
     control.may_send(socket.network, socket.name)
-    _prepare_urgency(control, socket, made)
-    if not (made and (made[0].tags or socket.spec.tags)):
-        _deliver(control, socket, made, delay, meanwhile, may_be_offered)
+    _prepare_urgency(control, socket, messages)
+    if not (messages and (messages[0].tags or socket.spec.tags)):
+        _deliver(control, socket, messages, delay, meanwhile, may_be_offered)
         return
     from flowctl.services.records import tags  # its imports take time
 
-    size = len(made) if delay else _TAGGED_AT_ONCE  # timers are stored all or none
-    for start in range(0, len(made), size):
+    size = len(messages) if delay else _TAGGED_AT_ONCE  # timers are stored all or none
+    for start in range(0, len(messages), size):
         try:
             with tags.recording(
-                control, socket, made[start : start + size], delay, meanwhile
-            ) as some:
-                _deliver(control, socket, some, delay, meanwhile, may_be_offered)
+                control, socket, messages[start : start + size], delay, meanwhile
+            ) as batch:
+                _deliver(control, socket, batch, delay, meanwhile, may_be_offered)
         except FlowError as error:
-            error.accepted = (*(message.id for message in made[:start]), *error.accepted)
+            error.accepted = (*(message.id for message in messages[:start]), *error.accepted)
             raise
 
 
 def _deliver(
     control: Control,
     socket: Socket,
-    made: Sequence[Message],
+    messages: Sequence[Message],
     delay: float,
     meanwhile: Callable[[], object] | None,
     may_be_offered: bool,
 ) -> None:
-    outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
+    """Store delayed messages, or publish others; an error reports which were accepted."""
+    outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in messages]
     if delay:
         _set_timers(control, outgoing)
         return
@@ -122,7 +125,7 @@ def _deliver(
     try:
         _publish_all(control, socket, outgoing, progress, meanwhile)
     except FlowError as error:
-        ids = [message.id for message in made]
+        ids = [message.id for message in messages]
         error.accepted = tuple(id_ for id_ in ids if id_ in progress.accepted)
         doubtful = progress.unconfirmed - progress.accepted
         error.unconfirmed = tuple(id_ for id_ in ids if id_ in doubtful)
@@ -156,17 +159,20 @@ def _publish_all(
         raise PublishFailed(progress.reasons)
 
 
-def _prepare_urgency(control: Control, socket: Socket, made: Sequence[Message]) -> None:
-    """Let the scheduler look for expired messages; refuse a priority to an account that reaches only plain queues."""
-    if not (made and (made[0].priority or made[0].expires)):
+def _prepare_urgency(control: Control, socket: Socket, messages: Sequence[Message]) -> None:
+    """Note that messages expire, and refuse a priority to an account that may not set one.
+
+    The scheduler then looks for the expired messages. A caller reaches only plain queues.
+    """
+    if not (messages and (messages[0].priority or messages[0].expires)):
         return
     # Messages are accepted while the database is unavailable; workers check the expiry in any case.
     with suppress(Unavailable), within(_NOTE_TIMEOUT):
-        own = control.store.accounts.cached
-        if made[0].priority and own and own.role is Role.CALLER:
+        account = control.store.accounts.cached
+        if messages[0].priority and account and account.role is Role.CALLER:
             remedy = "set `priority` on the socket, or call it over HTTP"
-            raise Denied(f"{own.name} is a caller, and cannot set a priority", remedy=remedy)
-        if made[0].expires:
+            raise Denied(f"{account.name} is a caller, and cannot set a priority", remedy=remedy)
+        if messages[0].expires:
             control.store.queue_traits.note_expiring(socket.queue)
 
 
@@ -198,13 +204,18 @@ def _offer(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
 
 def _refuse_without_right(control: Control, network: str) -> None:
     """Raise `BrokerDenied` in terms of rights if the account may not send to a network."""
-    own = None
+    account = None
     with suppress(Unavailable):
-        own = control.store.accounts.current()
-    if own is not None and own.role not in DAEMONS | LIMITED and not own.may(Right.SEND, network):
+        account = control.store.accounts.current()
+    if (
+        account is not None
+        and account.role not in DAEMONS | LIMITED
+        and not account.may(Right.SEND, network)
+    ):
         raise BrokerDenied(
-            f'{own.name} lacks the right "send"',
-            remedy=f"an administrator can grant it: flowctl user update {own.name} --grant send",
+            f'{account.name} lacks the right "send"',
+            remedy="an administrator can grant it: "
+            f"flowctl user update {account.name} --grant send",
         )
 
 
@@ -247,7 +258,10 @@ class _Progress:
                 raise failure
 
     def repeat(self, outgoing: Sequence[Outgoing], temporary: Collection[str]) -> None:
-        """Publish the messages that were refused for a temporary reason; without other refusals, also the untried."""
+        """Publish the messages that were refused for a temporary reason.
+
+        If there are no other refusals, the messages that were not tried yet are published too.
+        """
         again = {id_ for id_, why in self.reasons.items() if why in temporary}
         self.reasons = {id_: why for id_, why in self.reasons.items() if id_ not in again}
         if not self.reasons:

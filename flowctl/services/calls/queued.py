@@ -1,7 +1,7 @@
 """Finds a call in the records, or as a queued message.
 
-A call is recorded when a worker commits it, or after it has run for a second. Until then only its message
-exists.
+A call is recorded when a worker commits it, or after it has run for a second. Until then only its
+message exists.
 """
 
 from __future__ import annotations
@@ -37,10 +37,12 @@ from flowctl.services.waits import waits
 from flowctl.text.formatting import clock_time, plural
 
 _SEARCHES = (1.0, 2.5)
-"""Seconds to wait for the record of a call after each search of RabbitMQ, which does not find delivered messages.
+"""Seconds to wait for the record of a call after each search of RabbitMQ.
 
-Within a second a worker starts a call that it received, or returns its message. After another second the call
-is recorded as running.
+A search does not find delivered messages.
+
+Within a second a worker starts a call that it received, or returns its message. After another
+second the call is recorded as running.
 """
 RECORDED_WITHIN = sum(_SEARCHES)
 """Seconds after which a call that has left its queue has a record."""
@@ -74,7 +76,8 @@ def find(control: Control, name: str) -> QueuedCall:
         return QueuedCall(call=call, waits=waits.explain(control, [call]).get(call.id, ""))
     if (account := control.store.accounts.cached) and account.role is Role.CALLER:
         raise NotFound("call", name, remedy=UNSEARCHED)
-    # In the order in which a message moves: timer, outbox, queue, held call, record. So none is missed on its way.
+    # In the order in which a message moves: timer, outbox, queue, held call, record. So none is
+    # missed on its way.
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)
     return _find_held(control, name) or _search(control, name)
@@ -108,7 +111,8 @@ def _search(control: Control, name: str) -> QueuedCall:
         row.name: row for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]
     }
     outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
-    # The embedded broker knows what workers have received: there a call is either queued or on record.
+    # The embedded broker knows what workers have received: there a call is either queued or on
+    # record.
     is_embedded = control.settings.broker.startswith("embedded:")
     remedy = EXPIRED
     for timeout in (0.0,) if is_embedded else _SEARCHES:
@@ -130,7 +134,7 @@ def _search(control: Control, name: str) -> QueuedCall:
 
 
 def _timer_of(control: Control, call_id: str) -> Timer | None:
-    """Return the timer of a delayed call; its message is empty for users who may not read queues."""
+    """Return the timer of a delayed call, with an empty message if the user may not read queues."""
     timer = stored_calls.timer_of(control, call_id)
     if timer is not None:
         with suppress(Denied):
@@ -153,19 +157,19 @@ def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
     if is_trash(timer.queue):
         rows = {row.name: row for row in trash.list_trash(control)}
     message = structs.replace(timer.message, delayed_until=timer.due_at)
-    found = _describe_queued(
+    queued_call = _describe_queued(
         control, QueuePosition(queue=timer.queue, message=message), rows.get(timer.queue)
     )
-    return found if message.content_type else structs.replace(found, given=None)
+    return queued_call if message.content_type else structs.replace(queued_call, given=None)
 
 
 def _outputs(control: Control, call: Call) -> list[Call]:
     """Return the calls that a call has sent, itself or by a relay."""
-    found: list[Call] = []
+    outputs: list[Call] = []
     children, _ = calls.page(control, CallFilter(parent=call.id, ascending=True, all_records=True))
     for child in children:
-        found += _outputs(control, child) if child.is_relay else [child]
-    return found
+        outputs += _outputs(control, child) if child.is_relay else [child]
+    return outputs
 
 
 def records(control: Control, call: Call) -> CallRecords:
@@ -194,7 +198,10 @@ def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]
 
 
 def large_results(control: Control, calls: Sequence[Call]) -> dict[str, bytes]:
-    """Return the results of a run that contain references, by their call; none if payloads are hidden."""
+    """Return the results of a run that contain references, by their call.
+
+    There are none if payloads are hidden.
+    """
     with suppress(StateDenied):
         return control.store.values.results_with_references(calls[0].run_id) if calls else {}
     return {}
@@ -214,17 +221,17 @@ def run(control: Control, name: str) -> list[Call]:
 
 def _await_record(control: Control, name: str, timeout: float) -> Call | None:
     """Return the record of a call as soon as there is one, or None after `timeout` seconds."""
-    found: list[Call] = []
+    recorded: list[Call] = []
 
     def look() -> ConditionState:
         with suppress(NotFound):
-            found.append(calls.find(control, name))
-        return ConditionState(bool(found), name)
+            recorded.append(calls.find(control, name))
+        return ConditionState(bool(recorded), name)
 
     if not look().done and timeout:
         with suppress(TimedOut):
             waiting.until(look, control.clock, timeout=timeout)
-    return found[0] if found else None
+    return recorded[0] if recorded else None
 
 
 def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | None) -> QueuedCall:
@@ -236,9 +243,15 @@ def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | Non
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
         failure = Failure(type=message.reason or status, message=why)
     call = call_of(
-        message, network=network, socket=socket, status=status, worker="", agent="", outputs=0,
+        message,
+        network=network,
+        socket=socket,
+        status=status,
+        worker="",
+        agent="",
+        outputs=0,
         failure=failure,
-    )  # fmt: skip
+    )
     return QueuedCall(call=call, waits=why, given=Value(message.body, message.content_type))
 
 

@@ -20,7 +20,9 @@ from flowctl.services.values.edited_inputs import with_marks
 
 
 def prepare(control: Control, calls: Sequence[Call], edited: Payload) -> Payload:
-    """Return a new input for calls; if it is a copy with marks of unset fields, the changed ones are set.
+    """Return a new input for calls.
+
+    If it is a copy with marks of unset fields, the changed ones are set.
 
     Raises:
         InvalidArguments: the annotations of a task refuse it.
@@ -38,7 +40,8 @@ def prepare(control: Control, calls: Sequence[Call], edited: Payload) -> Payload
 def content_type(control: Control, call: Call, edited: Payload) -> str:
     """Return the content type of an edited input.
 
-    It names arguments if the recorded one did. A typed task also takes its first argument alone, as from `send`.
+    It names arguments if the recorded one did. A typed task also takes its first argument alone, as
+    from `send`.
     """
     before = control.store.traffic.calls.input(call.id)
     if before is None or before.content_type != ARGUMENTS:

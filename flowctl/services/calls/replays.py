@@ -1,15 +1,17 @@
-"""Replays and retries calls: a replay is a new run that refers to the old one, a retry belongs to the same run.
+"""Replays and retries calls.
 
-A failed call whose message is a dead letter is retried as the same call. If an error plug received the
-failure, or the dead letter is gone, it is retried as a new call of the same run, with the recorded input;
-only a step of a canvas, and a stream, remain the same call.
-A failure that only reports others stands for these; see `reported_failures`.
+A replay is a new run that refers to the old one; a retry belongs to the same run.
+
+A failed call whose message is a dead letter is retried as the same call. If an error plug received
+the failure, or the dead letter is gone, it is retried as a new call of the same run, with the
+recorded input; only a step of a canvas, and a stream, remain the same call. A failure that only
+reports others stands for these; see `reported_failures`.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
 from dataclasses import replace
 from itertools import islice
 
@@ -54,7 +56,10 @@ _FAR = 10_000
 """The minimum number of failures that are searched for those without a retry."""
 _MOST_RUNS = 100_000
 LETTER_TIMEOUT = 15.0
-"""Seconds to wait for a dead letter; if its worker has died, the scheduler publishes it after five."""
+"""Seconds to wait for a dead letter.
+
+If its worker has died, the scheduler publishes it after five seconds.
+"""
 _HIDDEN_LINK = (
     "warning: records lack the links of approvals, so a repeated call got one that does not work; "
     "decide with `flowctl approve`, or in the cockpit"
@@ -70,7 +75,7 @@ class Repeat(Struct, frozen=True, kw_only=True):
     """The new call; the old one itself if its dead letter was sent back."""
     run_id: RunId
     ends_before: tuple[str, ...] = ()
-    """For a replay, the sockets of the gathers and joins around the call, which do not run again."""
+    """For a replay, the sockets of the gathers and joins around the call; they do not run again."""
     is_step: bool = False
     """For a replay, whether the call is a step of a composition or canvas, and now runs alone."""
     has_hidden_link: bool = False
@@ -118,12 +123,13 @@ def failures(control: Control, which: Choice) -> list[Call]:
     if which.names:
         return [_require_failed(control.store.traffic.calls.get(name)) for name in which.names]
     limit = which.filter.limit
-    found: list[Call] = []
-    for some in islice(failure_pages(control, which), -(-max(limit, _FAR) // call_pages.ROWS)):
-        found += some
-        if len(found) >= limit:
+    failed: list[Call] = []
+    most_pages = -(-max(limit, _FAR) // call_pages.ROWS)  # rounded up
+    for page in islice(failure_pages(control, which), most_pages):
+        failed += page
+        if len(failed) >= limit:
             break
-    return found[:limit]
+    return failed[:limit]
 
 
 def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
@@ -137,8 +143,8 @@ def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
         text=which.type,
     )
     for page in call_pages.pages(control, call_filter):
-        mine = [call for call in page if not which.type or _type(call) == which.type]
-        yield mine if which.repeated else not_replayed(control, mine)
+        matching = [call for call in page if not which.type or _type(call) == which.type]
+        yield matching if which.repeated else not_replayed(control, matching)
 
 
 def unrecorded(control: Control, which: Choice) -> list[Call]:
@@ -155,22 +161,22 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     }
     since = which.filter.since
     until = which.filter.until
-    found = []
+    failed = []
     for dead, depth in backlog.due_depths(control, sockets).items():
         letters = queues.all_messages(control, QueueName(dead)) if depth.ready else []
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
         recorded = {call.id for call in ended}
-        found += [
+        failed += [
             _failed(sockets[QueueName(dead)], letter)
             for letter in letters
             if letter.id not in recorded
         ]
-    if which.filter.tags and found:
+    if which.filter.tags and failed:
         runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
-        found = [call for call in found if call.run_id in runs]
+        failed = [call for call in failed if call.run_id in runs]
     return [
         call
-        for call in found
+        for call in failed
         if which.type in ("", _type(call))
         and not (since and (call.sent_at is None or call.sent_at < since))
         and not (until and call.sent_at and call.sent_at >= until)
@@ -178,11 +184,18 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
 
 
 def _failed(socket: Socket, letter: Message) -> Call:
+    """Return the failed call that a dead letter without a record stands for."""
     kind, _, text = letter.reason.partition(": ")
     return call_of(
-        letter, network=socket.network, socket=socket.name, status=CallStatus.FAILED, worker="", agent="",
-        outputs=0, failure=Failure(type=kind, message=text),
-    )  # fmt: skip
+        letter,
+        network=socket.network,
+        socket=socket.name,
+        status=CallStatus.FAILED,
+        worker="",
+        agent="",
+        outputs=0,
+        failure=Failure(type=kind, message=text),
+    )
 
 
 def not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -210,9 +223,9 @@ def read_input(control: Control, call: Call) -> Value:
     Raises:
         Refused: it is not recorded; the message tells why.
     """
-    found = control.store.traffic.calls.input(call.id)
-    if found is not None:
-        return found
+    recorded = control.store.traffic.calls.input(call.id)
+    if recorded is not None:
+        return recorded
     if call.status is CallStatus.JOINED:
         raise Refused(
             f"the value of {call.id} was used by another call",
@@ -269,15 +282,15 @@ def retry(
     """Retry failed calls with `edited` as their input, or each with its own.
 
     With `once`, one without a dead letter runs only once, however often this is called.
-    For a canvas, its failed steps are retried. A report without such a step is skipped, unless the user has
-    `named` the calls.
+    For a canvas, its failed steps are retried. A report without such a step is skipped, unless the
+    user has `named` the calls.
 
     Raises:
         NotFound: the socket of one was removed.
-        Refused: the run of one was cancelled; or the input of one is neither in the dead letters nor
-            recorded, or it is awaited and its dead letter is gone (those before it are retried);
-            or a named one was retried already, or only reports a failure
-            and has no failed step or is `edited`.
+        Refused: the run of one was cancelled; or the input of one is neither in the dead letters
+            nor recorded, or it is awaited and its dead letter is gone (those before it are
+            retried); or a named one was retried already, or only reports a failure and has no
+            failed step or is `edited`.
         TimedOut: the dead letter of one has not reached its queue.
     """
     if named:
@@ -292,18 +305,23 @@ def retry(
     call_changes.check_locks(control, calls)
     if edited and calls:
         edited = replaced_inputs.prepare(control, calls, edited)
-    found: list[Repeat] = []
+    repeats: list[Repeat] = []
     try:
-        found.extend(_retry(control, calls, edited, once=once))
+        repeats.extend(_retry(control, calls, edited, once=once))
     finally:
-        if found:
-            # The command line may contain the new input, which not every reader of the history may see.
+        if repeats:
+            # The command line may contain the new input, which not every reader of the history may
+            # see.
             author = control.author and structs.replace(control.author, command="")
             call_changes.record(
-                replace(control, author=author) if edited else control, "retry", "flowctl errors retry",
-                [repeat.old for repeat in found], "", f"{plural(len(found), 'call')} sent again",
-            )  # fmt: skip
-    return found
+                replace(control, author=author) if edited else control,
+                "retry",
+                "flowctl errors retry",
+                [repeat.old for repeat in repeats],
+                "",
+                f"{plural(len(repeats), 'call')} sent again",
+            )
+    return repeats
 
 
 def _retry(
@@ -311,9 +329,11 @@ def _retry(
 ) -> Iterator[Repeat]:
     flows = control.store.flows
     grouped = by_socket(control, calls).items()
-    for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
+    # All sockets are looked up first, so that nothing is retried if one was removed.
+    groups = [(flows.socket(name, network), group) for (network, name), group in grouped]
+    for socket, group in groups:
         dead = dead_queue(socket.queue)
-        chosen = {call.id: call for call in some}
+        chosen = {call.id: call for call in group}
         letters = dead_letters(control, dead, set(chosen))
         held = [chosen[CallId(name)] for name in letters if name in chosen]
         if edited is None:
@@ -322,7 +342,7 @@ def _retry(
             for call in held:
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
-        rest = [call for call in reversed(some) if call.id not in letters]
+        rest = [call for call in reversed(group) if call.id not in letters]
         if not once:  # another command may have taken them since they were selected
             rest = control.store.traffic.retries.find_pending(rest)
         if rest:
@@ -363,7 +383,10 @@ def repeat_of(old: Call, message: Message) -> Repeat:
 
 
 def _in_canvas(control: Control, call: Call, message: Message, pointer: Pointer) -> Message:
-    """Prepare the retry of a call that has failed a canvas and has no dead letter; return its message."""
+    """Prepare the retry of a call that failed a canvas and has no dead letter.
+
+    Returns its message.
+    """
     retries = control.store.traffic.retries
     if pointer.canvas == call.id:  # the canvas could not use its input, and starts again
         return structs.replace(message, canvas=retries.abandon_canvas(call.id))
@@ -379,7 +402,7 @@ def _as_same_call(control: Control, call: Call, message: Message) -> Message:
 def retriable(
     control: Control, calls: Sequence[Call], *, needs_input: bool = True
 ) -> tuple[list[Call], list[str]]:
-    """Return the calls that a retry by a filter runs, and a note for each kind of call that it skips."""
+    """Return the calls that a retry by a filter runs, and a note for each kind of skipped call."""
     chosen, reports = reported_failures.by_cause(control, calls)
     chosen, ended = by_cancelled_run(control, chosen)
     chosen, gone = by_removed_socket(control, chosen)
@@ -394,7 +417,7 @@ def retriable(
         (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
         (reports, "of gathers, joins or canvases that cannot run"),
     )
-    notes = [f"{plural(len(some), 'call')} {kind} skipped" for some, kind in kinds if some]
+    notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
@@ -403,7 +426,7 @@ def retriable(
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Return the calls that can be retried, and those that cannot because they or their runs were cancelled."""
+    """Split calls into those that can be retried and those cancelled alone or with their run."""
     places = renamed_queues.present_sockets(control, calls)
     keys = defaultdict[str, set[str]](set)
     for call in calls:
@@ -414,29 +437,39 @@ def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call
         network: control.store.traffic.cancels.are_dropped(sorted(ids), network=network)
         for network, ids in keys.items()
     }
-    split: tuple[list[Call], list[Call]] = [], []
+    return _split(
+        calls, lambda call: not ended[places[call.id][0]].isdisjoint({call.run_id, alone(call.id)})
+    )
+
+
+def _split(
+    calls: Sequence[Call], is_skipped: Callable[[Call], bool]
+) -> tuple[list[Call], list[Call]]:
+    """Return the calls that are kept, and those that are skipped."""
+    kept: list[Call] = []
+    skipped: list[Call] = []
     for call in calls:
-        split[not ended[places[call.id][0]].isdisjoint({call.run_id, alone(call.id)})].append(call)
-    return split
+        if is_skipped(call):
+            skipped.append(call)
+        else:
+            kept.append(call)
+    return kept, skipped
 
 
 def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Return the calls that can be retried, and those that cannot because their socket was removed."""
+    """Split calls into those that can be retried and those whose socket was removed."""
     known = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
     gone = {
         call.id
-        for place, some in by_socket(control, calls).items()
+        for place, group in by_socket(control, calls).items()
         if place not in known
-        for call in some
+        for call in group
     }
-    split: tuple[list[Call], list[Call]] = [], []
-    for call in calls:
-        split[call.id in gone].append(call)
-    return split
+    return _split(calls, lambda call: call.id in gone)
 
 
 def _by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Return the calls that can be retried, and those that have neither a recorded input nor a dead letter."""
+    """Split calls into those that can be retried and those with no input record or dead letter."""
     missing = control.store.traffic.calls.without_input([call.id for call in calls])
     return _by_missing_letter(control, calls, missing)
 
@@ -447,13 +480,10 @@ def _by_missing_letter(
     """Return the calls that can be retried, and those of `needing` that have no dead letter."""
     lost: set[str] = set()
     doubted = [call for call in calls if call.id in needing]
-    for (network, name), some in by_socket(control, doubted).items():
-        ids: set[str] = {call.id for call in some}
+    for (network, name), group in by_socket(control, doubted).items():
+        ids: set[str] = {call.id for call in group}
         lost |= ids - dead_letters(control, dead_queue(queue_of(network, name)), ids).keys()
-    split: tuple[list[Call], list[Call]] = [], []
-    for call in calls:
-        split[call.id in lost].append(call)
-    return split
+    return _split(calls, lambda call: call.id in lost)
 
 
 def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
@@ -465,11 +495,17 @@ def _refuse_cancelled(control: Control, calls: Sequence[Call]) -> None:
 
 
 def refuse_stranded(calls: Sequence[Call]) -> None:
-    """Refuse awaited calls without a dead letter, which alone has their place in the gather or join."""
+    """Refuse awaited calls without a dead letter.
+
+    Only the dead letter records their place in the gather or join.
+    """
     if calls:
         raise Refused(
             f"a gather or join waits for call {calls[0].id}, whose dead letter is gone",
-            remedy=f"restore it with `flowctl undo`, or end the run: flowctl cancel --run {calls[0].run_id}",
+            remedy=(
+                "restore it with `flowctl undo`, or end the run: "
+                f"flowctl cancel --run {calls[0].run_id}"
+            ),
         )
 
 
@@ -485,7 +521,8 @@ def _is_pattern(call: Call) -> bool:
 
 def _not_in_recipe(call: Call) -> Refused:
     return Refused(
-        f"call {call.id} is a canvas ({call.socket}) that is not in a recipe: its definition is deleted when it ends",
+        f"call {call.id} is a canvas ({call.socket}) that is not in a recipe: "
+        "its definition is deleted when it ends",
         remedy="send the canvas again, or replay or retry a step of it: flowctl trace " + call.id,
     )
 
@@ -503,7 +540,8 @@ def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, Socket
 def dead_letters(control: Control, dead: QueueName, chosen: Set[str]) -> dict[str, Message]:
     """Return the dead letters of a socket, by id, the oldest first.
 
-    A failure is recorded before its dead letter is published, so this waits for those of the chosen calls.
+    A failure is recorded before its dead letter is published, so this waits for those of the chosen
+    calls.
 
     Raises:
         TimedOut: one of them has not reached the queue.
@@ -529,7 +567,10 @@ def dead_letters(control: Control, dead: QueueName, chosen: Set[str]) -> dict[st
 def _return_edited(
     control: Control, socket: Socket, call: Call, letter: Message, edited: Payload
 ) -> None:
-    """Send a dead letter back with another input; whoever gets it twice looks at the record first."""
+    """Send a dead letter back with another input.
+
+    A worker that gets it twice checks the record first.
+    """
     # Until it is joined, the input replaces one value: it keeps its argument and its plug.
     may_be_value = letter.plug or call.is_unrun or socket.spec.join.field
     is_value = may_be_value and not control.store.traffic.joins.find_fired([call.id])
@@ -556,36 +597,42 @@ def _return_edited(
 def _without_own_gather(letter: Message) -> tuple[Gather, ...]:
     """Return the tickets of a dead letter whose input is now the whole list of its gather."""
     return tuple(
-        own for own in letter.gathers if not (letter.plug and own.collector == letter.plug)
+        ticket for ticket in letter.gathers if not (letter.plug and ticket.collector == letter.plug)
     )
 
 
 def collectors_around(control: Control, socket: Socket) -> list[Collector]:
-    """Return the gathers and joins whose generator or fork lies before a socket, outermost first."""
+    """Return the gathers and joins whose generator or fork precedes a socket, outermost first."""
     collectors = control.store.traffic.unrun_calls.collectors(socket.network)
     return collectors.around(socket.name, socket.queue)
 
 
 def as_late(message: Message, around: Sequence[Collector]) -> Message:
-    """Return a repeat that ends at the gathers and joins around it: their other values are not repeated."""
-    return structs.replace(message, gathers=tuple(late_ticket(own, message.id) for own in around))
+    """Return a repeat that ends at the gathers and joins around it.
+
+    Their other values are not repeated.
+    """
+    return structs.replace(
+        message, gathers=tuple(late_ticket(collector, message.id) for collector in around)
+    )
 
 
 def new_message(
     control: Control, old: Call, value: Value, due: str, *, run_id: str = "", once: bool = False
 ) -> Message:
-    """Return the message that repeats a call in a run, by default a new one; with `once` it has a key."""
+    """Return the message that repeats a call in a run, by default a new one.
+
+    With `once` it has a key.
+    """
     options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
     call_id = repeat_id(old.id) if once else CallId(new_id())
     return Message.first(call_id, value, options, sent_at=control.clock.now())
 
 
 def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
-    return (
-        Value(edited.body, replaced_inputs.content_type(control, old, edited))
-        if edited
-        else read_input(control, old)
-    )
+    if edited:
+        return Value(edited.body, replaced_inputs.content_type(control, old, edited))
+    return read_input(control, old)
 
 
 def _send(control: Control, socket: Socket, message: Message, queue: str = "") -> None:
@@ -602,10 +649,18 @@ def _send(control: Control, socket: Socket, message: Message, queue: str = "") -
 def note(control: Control, action: str, notes: Iterable[tuple[Call, str]]) -> None:
     """Record an event of each of these calls."""
     now = control.clock.now()
-    control.store.events.add([
-        Event(
-            id=0, at=now, kind="call", object=call.id, action=action, note=text,
-            network=call.network, run_id=call.run_id,
-        )
-        for call, text in notes
-    ])  # fmt: skip
+    control.store.events.add(
+        [
+            Event(
+                id=0,
+                at=now,
+                kind="call",
+                object=call.id,
+                action=action,
+                note=text,
+                network=call.network,
+                run_id=call.run_id,
+            )
+            for call, text in notes
+        ]
+    )

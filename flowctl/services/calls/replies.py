@@ -1,8 +1,8 @@
 """Waits for the outcomes of calls: through replies of the workers, and by polling the records.
 
-A worker sends a reply right after its commit. The reply may be lost (the broker restarts, the worker ends
-between commit and reply), so the records are polled as well, at long intervals. Without a reply address in
-the call only the records are polled, at short intervals first.
+A worker sends a reply right after its commit. The reply may be lost (the broker restarts, the
+worker ends between commit and reply), so the records are polled as well, at long intervals. Without
+a reply address in the call only the records are polled, at short intervals first.
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ T = TypeVar("T")
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
 _SHORT_CALL = 0.01
-"""Seconds for which a reply is awaited before the confirm of the call; a refusal is noticed after them."""
+"""Seconds for which a reply is awaited before the confirm of the call.
+
+A refusal is noticed only after this time.
+"""
 RECEIVED = "a worker received the call and has not finished it"
 
 
@@ -72,7 +75,10 @@ class PendingCall:
         self._wakes: list[Callable[[], object]] = []
 
     def receive(self, answer: Answer) -> None:
-        """Accept a reply, or the hint that the outcome or further values are recorded; thread-safe."""
+        """Accept a reply, or the hint that the outcome or further values are recorded.
+
+        This is thread-safe.
+        """
         if self.answer is None and is_whole(answer):
             self.answer = answer
         self._received.set()
@@ -104,7 +110,7 @@ class PendingCall:
         return self.answer
 
     def refresh(self, control: Control) -> None:
-        """Forget a failure that the record no longer has, because the message returned to its queue."""
+        """Forget a failure that the record no longer has, because the message was queued again."""
         if (answer := self.answer) is None:
             return
         with suppress(NotFound):
@@ -119,7 +125,7 @@ class PendingCall:
         return MissingCall(self.ids, socket.name, socket.queue) if socket else MissingCall(self.ids)
 
     def describe(self, control: Control) -> str:
-        """Return the state of the calls at the last poll, and why they are not executed, if known."""
+        """Return the state of the calls at the last poll, and why they do not run, if known."""
         if self.state != calls.QUEUED:
             return self.state
         if delayed := queued.delay_of(control, self.ids[-1]):
@@ -148,18 +154,21 @@ class PendingCall:
         timeout: float | None = None,
         on_change: Callable[[str], None] | None = None,
     ) -> T:
-        """Like `wait`, until `look` returns something; it is called after each reply, and at intervals."""
+        """Like `wait`, until `look` returns something.
+
+        It is called after each reply, and at intervals.
+        """
         with within(timeout), self._noting_acceptance():
             for pause in self._pauses():
                 self._received.wait(min(pause, until_deadline()))
                 self._received.clear()
-                if (found := look()) is not None:
-                    return found
+                if (outcome := look()) is not None:
+                    return outcome
                 if on_change is not None:
                     on_change(self.describe(control))
                 if not until_deadline():
                     break
-            raise self._late(control, timeout)
+            raise self._timeout_error(control, timeout)
 
     async def wait_async(self, control: Control, timeout: float | None = None) -> Answer:
         """Wait for the outcome in an event loop.
@@ -196,17 +205,20 @@ class PendingCall:
                             await asyncio.wait_for(received.wait(), min(pause, until_deadline()))
                     received.clear()
                     self._received.clear()
-                    if (found := await look()) is not None:
-                        return found
+                    if (outcome := await look()) is not None:
+                        return outcome
                     if not until_deadline():
                         break
             finally:
                 self._wakes.remove(wake)
-            raise await asyncio.to_thread(self._late, control, timeout)
+            raise await asyncio.to_thread(self._timeout_error, control, timeout)
 
     @contextmanager
     def _noting_acceptance(self) -> Iterator[None]:
-        """Let an error of the wait report that the calls continue; one of `call` looks like that of its send."""
+        """Let an error of the wait report that the calls continue.
+
+        Otherwise an error of `call` would look like an error of its send.
+        """
         try:
             yield
         except Unavailable as error:
@@ -219,18 +231,22 @@ class PendingCall:
             raise
 
     def _pauses(self) -> Iterator[float]:
+        """Yield the seconds before each poll: long while a reply is expected, then short again."""
         yield from takewhile(lambda _: self.expects_reply, map(SLOW_POLL.delay, count(1)))
         yield 0.0
         yield from map(waiting.PAUSES.delay, count(1))
 
-    def _late(self, control: Control, timeout: float | None) -> TimedOut:
+    def _timeout_error(self, control: Control, timeout: float | None) -> TimedOut:
         self.state = self.describe(control)
         after = "timed out" if timeout is None else f"after {timeout:g} s"
         return TimedOut(f"{after}: {self.state}", remedy="increase --timeout")
 
 
 class PendingNetwork(PendingCall):
-    """A pending call of a network that is used as a processor: its outcome is the first result that leaves."""
+    """A pending call of a network that is used as a processor.
+
+    Its outcome is the first result that leaves.
+    """
 
     def poll(self, control: Control) -> Answer | None:
         """Return the outcome, reading the record if it is not known yet."""
@@ -254,7 +270,7 @@ def to_pending_call(socket: Socket, ids: Sequence[CallId]) -> PendingCall:
 
 
 def _describe_queued(control: Control, socket: Socket) -> str:
-    """Describe a call without a record: running since a moment ago, or waiting, with the cause if known."""
+    """Describe a call without a record: it has just started, or it waits (and why, if known)."""
     try:
         why = health.unserved_reason(control, socket.network, socket.name)
     except NotFound:
@@ -278,7 +294,10 @@ class Requester(ProcessBound):
 
     @property
     def is_idle(self) -> bool:
-        """Whether no call is pending. Then a thread of an event loop may wait for a short one: no other needs it."""
+        """Whether no call is pending.
+
+        Then the thread of an event loop may block for a short call, since no other call needs it.
+        """
         return not self._open
 
     def send(
@@ -294,8 +313,8 @@ class Requester(ProcessBound):
         """Send payloads of one call, and return the pending call.
 
         `ids` is as for `calls.messages`. `times` is filled in until the reply arrives.
-        A thread that `will_wait` for the outcome of a short call wakes up once, not also for the confirm.
-        Its call may be offered and then repeated, so the processor must record all calls.
+        A thread that `will_wait` for the outcome of a short call wakes up once, not also for the
+        confirm. Its call may be offered and then repeated, so the processor must record all calls.
 
         Raises:
             PublishFailed: the queue refused some.

@@ -1,7 +1,8 @@
 """Failures that only report others, and the failed calls that a retry runs in their place.
 
-When a step fails, so do the call of its canvas, the call of `complete` if the canvas is a processor, and the
-canvases around it. A gather or join fails as `incomplete`. To run one of these again would repeat what succeeded.
+When a step fails, so do the call of its canvas, the call of `complete` if the canvas is a
+processor, and the canvases around it. A gather or join fails as `incomplete`. To run one of these
+again would repeat what succeeded.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from flowctl.services.networks import renamed_queues
 
 
 def by_cause(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Return the calls that a retry of these runs, each once, and the reports for which it runs none."""
+    """Return the calls that a retry of these runs, each once, and the reports that lead to none."""
     steps = {id_: list[Call]() for id_ in _detached_steps(control, calls)}
     steps |= _retriable_steps(control, calls)
     causes = {cause.id: cause for call in calls for cause in steps.get(call.id, [call])}
@@ -44,14 +45,19 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
     Raises:
         Refused: one of the calls is such a report.
     """
-    found = _retriable_steps(control, calls)
-    if detached := _detached_steps(control, [call for call in calls if call.id not in found]):
+    steps_by_report = _retriable_steps(control, calls)
+    if detached := _detached_steps(
+        control, [call for call in calls if call.id not in steps_by_report]
+    ):
         raise Refused(
-            f"call {detached[0]} is a step of a canvas that has continued without it, or was removed",
+            f"call {detached[0]} is a step of a canvas that has continued without it, "
+            "or was removed",
             remedy=f"flowctl replay {detached[0]} runs it as a new run, without the later steps",
         )
-    for call in (call for call in calls if call.id in found):
-        steps = found[call.id]
+    for call in calls:
+        if call.id not in steps_by_report:
+            continue
+        steps = steps_by_report[call.id]
         if _is_incomplete(call):
             raise Refused(
                 f"call {call.id} of {call.socket} did not run, because a value is missing",
@@ -70,13 +76,14 @@ def refuse_reports(control: Control, calls: Sequence[Call], *, is_edited: bool) 
             )
         if is_edited:
             raise Refused(
-                f"call {call.id} only reports the failure of {steps[0].socket}, so its input cannot be changed",
+                f"call {call.id} only reports the failure of {steps[0].socket}, "
+                "so its input cannot be changed",
                 remedy=f"name that call instead: {steps[0].id}",
             )
 
 
 def refuse_left_steps(control: Control, call: Call) -> None:
-    """Refuse to repeat a failed canvas that continues as soon as the message of its step is delivered.
+    """Refuse to repeat a failed canvas that continues once the message of its step is delivered.
 
     Raises:
         Refused: the call reports such a failure.
@@ -84,7 +91,10 @@ def refuse_left_steps(control: Control, call: Call) -> None:
     for step in left_steps(control, [call]):
         if _has_type(step, REMOVED):
             reason = "was removed"
-            remedy = f"restore the socket, or: flowctl queue move {queue_of(step.network, step.socket)} SOCKET"
+            remedy = (
+                "restore the socket, or: flowctl queue move "
+                f"{queue_of(step.network, step.socket)} SOCKET"
+            )
         else:
             reason = "was purged"
             remedy = "restore its message, if `flowctl queue trash` lists it"
@@ -108,24 +118,27 @@ def refuse_relay(call: Call) -> None:
 
 
 def _give_up_first(call: Call) -> str:
-    return f"to send it again, which repeats all steps and needs a new key, first end this run: flowctl cancel --run {call.run_id}"
+    return (
+        "to send it again, which repeats all steps and needs a new key, first end this run: "
+        f"flowctl cancel --run {call.run_id}"
+    )
 
 
 def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Return the steps behind these failures that did not run, but whose messages may still be delivered."""
+    """Return the unrun steps behind these failures whose messages may still be delivered."""
     traffic = control.store.traffic
-    found: dict[CallId, Call] = {}
-    seen: set[CallId] = set()
+    steps: dict[CallId, Call] = {}
+    visited: set[CallId] = set()
     while reports := [call for call in calls if _has_type(call, REMOVED, PURGED)]:
-        canvases = {*_canvases(control, reports).values()} - seen
-        seen |= canvases
+        canvases = {*_canvases(control, reports).values()} - visited
+        visited |= canvases
         breakages = traffic.retries.breakages(canvases=sorted(canvases))
         causes = traffic.calls.ended_calls([breakage.cause for breakage in breakages])
         unrun = [call for call in causes if call.status is CallStatus.CANCELLED and call.is_unrun]
-        found |= {call.id: call for call in unrun if _has_type(call, REMOVED, PURGED)}
+        steps |= {call.id: call for call in unrun if _has_type(call, REMOVED, PURGED)}
         calls = [call for call in causes if call.status is CallStatus.FAILED]
-    dropped = traffic.cancels.are_dropped([alone(id_) for id_ in found]) if found else set()
-    return [call for call in found.values() if alone(call.id) not in dropped]
+    dropped = traffic.cancels.are_dropped([alone(id_) for id_ in steps]) if steps else set()
+    return [call for call in steps.values() if alone(call.id) not in dropped]
 
 
 def _has_type(call: Call, *types: str) -> bool:
@@ -133,48 +146,60 @@ def _has_type(call: Call, *types: str) -> bool:
 
 
 def at_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Return these failed calls, with the failed steps in place of the calls that only fail with them."""
+    """Return these failed calls; those that only fail with a step are replaced by that step."""
     steps = failed_steps(control, [call for call in calls if call.fails_with_step])
-    found = {own.id: own for call in calls for own in steps.get(call.id) or [call]}
-    return list(found.values())
+    by_id = {cause.id: cause for call in calls for cause in steps.get(call.id) or [call]}
+    return list(by_id.values())
 
 
 def with_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
     """Return these failed calls, and the failed steps of the canvases that they represent."""
     canvases = _canvases(control, calls)
     roots = [call for call in calls if canvases.get(call.id) == call.id]
-    steps = [step for some in failed_steps(control, roots).values() for step in some]
+    steps = [step for group in failed_steps(control, roots).values() for step in group]
     return list({call.id: call for call in (*calls, *steps)}.values())
 
 
 def failed_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
-    """Return the failed steps behind each of these calls that is a report, also those of inner canvases."""
-    found: dict[CallId, list[Call]] = {
+    """Return the failed steps behind each of these calls that is a report.
+
+    The steps of inner canvases are included.
+    """
+    steps_by_report: dict[CallId, list[Call]] = {
         call.id: [] for call in calls if _is_incomplete(call) or _is_decided(call)
     }
     canvases = _canvases(control, calls)
     if not canvases:
-        return found
+        return steps_by_report
     broken = defaultdict[CallId, list[Breakage]](list)
     for breakage in control.store.traffic.retries.breakages(canvases=sorted({*canvases.values()})):
         broken[breakage.pointer.canvas].append(breakage)
-    causes = _causes(control, [breakage for some in broken.values() for breakage in some])
-    for call in (call for call in calls if call.id in canvases):
+    causes = _causes(control, [breakage for group in broken.values() for breakage in group])
+    for call in calls:
+        if call.id not in canvases:
+            continue
         breakages = broken[canvases[call.id]]
         steps = [step for breakage in breakages for step in causes.get(breakage.cause, ())]
-        # Without a breakage, `start` has failed before the launch, unless its failure is that of a step.
-        is_own = call.id == canvases[call.id] and "." in call.socket and not _names_another(call)
+        # Without a breakage, `start` has failed before the launch, unless its failure is that of a
+        # step.
+        failed_before_launch = (
+            call.id == canvases[call.id] and "." in call.socket and not _names_another(call)
+        )
         may_restart = [step.id for step in steps] == [call.id]
-        if not may_restart and (breakages or not is_own):
-            found[call.id] = steps
-    return found
+        if not may_restart and (breakages or not failed_before_launch):
+            steps_by_report[call.id] = steps
+    return steps_by_report
 
 
 def _retriable_steps(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the `failed_steps`, without those whose results an outer canvas no longer takes."""
-    found = failed_steps(control, calls)
-    omitted = _in_omitted_parts(control, [step.id for some in found.values() for step in some])
-    return {id_: [step for step in some if step.id not in omitted] for id_, some in found.items()}
+    by_report = failed_steps(control, calls)
+    omitted = _in_omitted_parts(
+        control, [step.id for group in by_report.values() for step in group]
+    )
+    return {
+        id_: [step for step in group if step.id not in omitted] for id_, group in by_report.items()
+    }
 
 
 def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
@@ -184,12 +209,17 @@ def steps_among(control: Control, calls: Sequence[Call]) -> list[CallId]:
         return []
     parents = control.store.traffic.calls.find(sorted({call.parent for call in started}))
     patterns = {parent.id for parent in parents if "." not in parent.socket}
-    branches = {place_id(one.id, (index,)) for one in parents for index in range(one.outputs)}
+    branches = {
+        place_id(parent.id, (index,)) for parent in parents for index in range(parent.outputs)
+    }
     return [call.id for call in started if call.parent in patterns or call.id in branches]
 
 
 def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
-    """Return the failed steps for which no canvas waits: a retry would skip the later steps, and follow plugs."""
+    """Return the failed steps for which no canvas waits.
+
+    A retry of one would skip the later steps, and follow plugs.
+    """
     if not (steps := steps_among(control, calls)):
         return []
     breakages = control.store.traffic.retries.breakages(causes=steps)
@@ -201,8 +231,8 @@ def _detached_steps(control: Control, calls: Sequence[Call]) -> list[CallId]:
 def _in_omitted_parts(control: Control, steps: Sequence[CallId]) -> set[CallId]:
     """Return the steps whose failure has reached an outer canvas that has continued without it."""
 
-    def is_omitted(some: Sequence[CallId]) -> bool:
-        canvases = control.store.traffic.retries.find_reports((), some).values()
+    def is_omitted(group: Sequence[CallId]) -> bool:
+        canvases = control.store.traffic.retries.find_reports((), group).values()
         pointers = (read_pointer(canvas.outer) for canvas in canvases)
         return any(pointer and pointer.keep for pointer in pointers)
 
@@ -212,7 +242,7 @@ def _in_omitted_parts(control: Control, steps: Sequence[CallId]) -> set[CallId]:
 
 
 def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:
-    """Return the calls that have failed only with some of these steps, at all levels of their compositions."""
+    """Return the calls that failed only with some of these steps, at all levels of composition."""
     retries = control.store.traffic.retries
     ids = [step.id for step in steps]
     breakages = retries.breakages(causes=[*ids, *retries.find_reports(ids, ids)])
@@ -222,40 +252,45 @@ def composing_calls(control: Control, steps: Sequence[Call]) -> list[Call]:
 
 
 def awaited_reports(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Message]]:
-    """Return the reports of canvases that have failed with these calls, if a gather or join waits for them.
+    """Return the reports of canvases that failed with these calls, if a gather or join waits.
 
     Each has a message with its tickets, in place of a dead letter.
     """
     traffic = control.store.traffic
     canvases = sorted({*_canvases(control, calls).values()})
-    found = traffic.retries.find_reports(canvases, [call.id for call in calls])
-    reports = traffic.retries.find_awaited(traffic.calls.ended_calls(sorted(found)))
-    return [(report, found[report.id].report(report.id, NULL)) for report in reports]
+    by_report = traffic.retries.find_reports(canvases, [call.id for call in calls])
+    reports = traffic.retries.find_awaited(traffic.calls.ended_calls(sorted(by_report)))
+    return [(report, by_report[report.id].report(report.id, NULL)) for report in reports]
 
 
 def _causes(control: Control, breakages: Sequence[Breakage]) -> dict[CallId, list[Call]]:
-    """Return the calls to retry for the causes of breakages; none for steps that succeeded or were cancelled."""
+    """Return the calls to retry for the causes of breakages.
+
+    There are none for steps that succeeded or were cancelled.
+    """
     ended = control.store.traffic.calls.ended_calls([breakage.cause for breakage in breakages])
     failed = [call for call in ended if call.status is CallStatus.FAILED]
     canvases = {breakage.pointer.canvas for breakage in breakages}
-    own = {breakage.cause for breakage in breakages if breakage.cause == breakage.pointer.canvas}
-    steps = [call for call in failed if call.id not in own]
+    self_caused = {
+        breakage.cause for breakage in breakages if breakage.cause == breakage.pointer.canvas
+    }
+    steps = [call for call in failed if call.id not in self_caused]
     inner = failed_steps(control, steps)
-    found = {call.id: inner.get(call.id, [call]) for call in steps}
+    by_cause = {call.id: inner.get(call.id, [call]) for call in steps}
     # A canvas of a recipe that could not use its input has started no step, so it may start again.
     roots = [call for call in failed if call.id in canvases and "." in call.socket]
     unstarted = [call for call in roots if Breakage(Pointer(call.id, ()), call.id) in breakages]
     retried = control.store.traffic.retries.find_retries(unstarted)
-    return found | {call.id: [call] for call in unstarted if call.id not in retried}
+    return by_cause | {call.id: [call] for call in unstarted if call.id not in retried}
 
 
 def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
-    found = {call.id: call.id for call in calls if "." not in call.socket}
-    found |= _returned_canvases(control, calls)
+    canvas_ids = {call.id: call.id for call in calls if "." not in call.socket}
+    canvas_ids |= _returned_canvases(control, calls)
     ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
     if not ends:
-        return found
+        return canvas_ids
     processors = control.store.flows.processors()
     known = {
         (processor.network, processor.name) for processor in processors if processor.spec.canvas
@@ -266,22 +301,22 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
         if (network, processor_of(socket)) not in known:
             continue
         if socket.endswith(f".{START}"):
-            found[call.id] = call.id
+            canvas_ids[call.id] = call.id
         elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
-            found[call.id] = CallId(call.parent)
-    return found
+            canvas_ids[call.id] = CallId(call.parent)
+    return canvas_ids
 
 
 def _returned_canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the same for the calls of tasks that have returned a composition."""
-    found = {
+    canvas_ids = {
         call.id: CallId(call.parent)
         for call in calls
         if call.plug == RESULT_PLUG and call.id != result_id(CallId(call.parent))
     }
     ids = [call.id for call in calls if call.status is CallStatus.FAILED]
     broken = control.store.traffic.retries.breakages(canvases=ids) if ids else []
-    return found | {breakage.pointer.canvas: breakage.pointer.canvas for breakage in broken}
+    return canvas_ids | {breakage.pointer.canvas: breakage.pointer.canvas for breakage in broken}
 
 
 def _names_another(call: Call) -> bool:

@@ -1,6 +1,7 @@
 """Results of calls that another process sent, given by their ID.
 
-If the value entered a network that is used as a processor, the result is the first one that leaves it.
+If the value entered a network that is used as a processor, the result is the first one that leaves
+it.
 """
 
 from __future__ import annotations
@@ -31,14 +32,16 @@ class RecordedCall(PendingCall):
                 call = calls.find(control, self.ids[0])
             except NotFound:
                 # Do not read the record again before its socket is known: it may appear now.
-                self.state, self.answer = calls.QUEUED, self._missing.outcome(control)
+                self.answer = self._missing.outcome(control)
+                self.state = calls.QUEUED
                 return self.answer
             self._network = _pending_network(control, call)
             self._is_found = True
             if self._network is None and calls.is_outcome(call):
                 self.answer = on_record(control, call)
         if self.answer is None and self._network:
-            self.answer, self.state = self._network.poll(control), self._network.state
+            self.answer = self._network.poll(control)
+            self.state = self._network.state
             return self.answer
         return super().poll(control)
 

@@ -1,8 +1,8 @@
 """Finds out whether a run has ended.
 
-A queued call has no record, but the record of its parent counts it as an output. So a run goes on while
-it has more outputs than calls that resulted from them, unless it was cancelled, or the missing messages
-were lost or go to a processor that does not record them.
+A queued call has no record, but the record of its parent counts it as an output. So a run goes on
+while it has more outputs than calls that resulted from them, unless it was cancelled, or the
+missing messages were lost or go to a processor that does not record them.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ from flowctl.text.formatting import first_of, plural
 class RunProgress:
     """Follows one run, given as for `calls.run`.
 
-    Without `is_awaited`, as for the overlap of schedules, obstacles are no errors, and a value that waits in a
-    join counts as ended, as does a call that a function sent with a delay.
+    Without `is_awaited`, as for the overlap of schedules, obstacles are no errors, and a value that
+    waits in a join counts as ended, as does a call that a function sent with a delay.
     """
 
     def __init__(self, control: Control, name: str, *, is_awaited: bool = True) -> None:
@@ -63,57 +63,63 @@ class RunProgress:
         self.failed = 0
         """The number of failed calls, once the run has ended."""
         self.unrecorded: list[str] = []
-        """The processors at which the run may continue unseen, once its recorded calls have ended."""
+        """The processors at which the run may continue unseen after its recorded calls ended."""
 
     def check(self) -> ConditionState:
         """Return whether all calls of the run have ended, and no further one will be recorded.
 
         Raises:
             NotFound: no call of the run is recorded yet.
-            Refused: the run is awaited, and no call is queued either, or one waits for a processor that cannot run.
+            Refused: the run is awaited, and no call is queued either, or one waits for a processor
+                that cannot run.
         """
         control, now = self._control, self._control.clock.monotonic()
         try:
-            found = calls.run(control, self._name)
+            run_calls = calls.run(control, self._name)
         except NotFound as unrecorded:
             if not self._is_awaited:
                 raise
             return self._without_record(unrecorded)
-        omitted = next((call for call in found if call.is_omitted), None)
+        omitted = next((call for call in run_calls if call.is_omitted), None)
         self.is_partial = omitted is not None
-        if unfinished := self._count_unfinished(found):
+        if unfinished := self._count_unfinished(run_calls):
             self._active_at = now
-            return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
-        if self._is_awaited and (awaited := control.store.traffic.retries.find_awaited(found)):
-            call = next((own for own in found if own.id == awaited[0].failed_step), awaited[0])
+            return ConditionState(False, f"{unfinished} of {len(run_calls)} calls not finished")
+        if self._is_awaited and (awaited := control.store.traffic.retries.find_awaited(run_calls)):
+            call = next((own for own in run_calls if own.id == awaited[0].failed_step), awaited[0])
             sentence = f"a gather or join waits for call {call.id} of {call.socket}"
             remedy = f"retry that call, or end the run: flowctl cancel --run {call.run_id}"
             return ConditionState(False, sentence, remedy)
-        retries = unrecorded_retries(control, found)
-        missing = max(0, missing_calls(found)) + len(retries)
-        is_open = missing > 0 and not control.store.traffic.cancels.are_dropped([found[0].run_id])
-        if is_open and (names := {*_next_queues(control, found), *retries.values()}):
-            if len(found) != self._recorded or _may_be_queued(control, found, names):
-                self._recorded, self._active_at = len(found), control.clock.monotonic()
+        retries = unrecorded_retries(control, run_calls)
+        missing = max(0, missing_calls(run_calls)) + len(retries)
+        is_open = missing > 0 and not control.store.traffic.cancels.are_dropped(
+            [run_calls[0].run_id]
+        )
+        if is_open and (names := {*_next_queues(control, run_calls), *retries.values()}):
+            if len(run_calls) != self._recorded or _may_be_queued(control, run_calls, names):
+                self._recorded, self._active_at = len(run_calls), control.clock.monotonic()
             if now - self._active_at < queued.RECORDED_WITHIN:
                 self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
-        return self._end(found, omitted)
+        return self._end(run_calls, omitted)
 
-    def _end(self, found: Sequence[Call], omitted: Call | None) -> ConditionState:
-        unrun = (call.failure for call in found if call.is_unrun and not call.is_omitted)
+    def _end(self, run_calls: Sequence[Call], omitted: Call | None) -> ConditionState:
+        unrun = (call.failure for call in run_calls if call.is_unrun and not call.is_omitted)
         failure = next((why for why in unrun if why and why.type != SKIPPED.type), None)
-        self.failed = len(own_failures(latest_attempts(found)))
+        self.failed = len(own_failures(latest_attempts(run_calls)))
         if self._is_awaited:
-            self.unrecorded = _unrecorded_processors(self._control, found)
-        return self._done_state(failure, omitted, _outcome(found))
+            self.unrecorded = _unrecorded_processors(self._control, run_calls)
+        return self._done_state(failure, omitted, _outcome(run_calls))
 
     def _check_consumers(self, names: set[str]) -> None:
         if self._is_awaited:
             self._stall.check(lambda: _consumers(self._control, names))
 
     def _without_record(self, unrecorded: NotFound) -> ConditionState:
-        """Return the end of a run whose first call will never be recorded; raise while it may be."""
+        """Return the end of a run whose first call will never be recorded.
+
+        Raises `unrecorded` while the call may still get a record.
+        """
         try:
             answer = self._missing.outcome(self._control)
         except NotFound as error:
@@ -139,12 +145,12 @@ class RunProgress:
             )
         return ConditionState(True, sentence)
 
-    def _count_unfinished(self, found: Sequence[Call]) -> int:
+    def _count_unfinished(self, run_calls: Sequence[Call]) -> int:
         sent: defaultdict[str, list[str]] = defaultdict(list)
-        for call in found:
+        for call in run_calls:
             if call.status is CallStatus.QUEUED and call.parent and not call.plug:
                 sent[queue_of(call.network, call.socket)].append(call.id)
-        count = sum(map(self._is_unfinished, found))
+        count = sum(map(self._is_unfinished, run_calls))
         if not self._is_awaited:
             delayed = (stored_calls.find_delayed(self._control, *item) for item in sent.items())
             return count - sum(map(len, delayed))
@@ -158,9 +164,9 @@ class RunProgress:
         return call.status not in TERMINAL
 
 
-def _outcome(found: Sequence[Call]) -> str:
+def _outcome(run_calls: Sequence[Call]) -> str:
     """Return how a run has ended, apart from omitted values."""
-    latest = latest_attempts(found)
+    latest = latest_attempts(run_calls)
     if failed := sum(not call.is_unrun for call in own_failures(latest)):
         return f"over: {plural(failed, 'call')} failed"
     if cancelled := sum(map(_is_cancelled_by_user, latest)):
@@ -173,7 +179,10 @@ def _is_cancelled_by_user(call: Call) -> bool:
 
 
 def may_be_retried(found: Sequence[Call]) -> list[Call]:
-    """Return the calls that may have a retry: failures, also those that were given up while it was queued."""
+    """Return the calls that may have a retry.
+
+    These are failures, also those that were given up while it was queued.
+    """
     return [c for c in found if c.status is CallStatus.FAILED or _is_cancelled_by_user(c)]
 
 
@@ -195,7 +204,7 @@ def latest_attempts(found: Sequence[Call]) -> list[Call]:
 
 
 def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]:
-    """Return the queue of each failure of a run that was retried as a call that will get a record, but has none."""
+    """Return the queue of each failure of a run whose retry will get a record, but has none yet."""
     failed = may_be_retried(latest_attempts(found))
     retried: Collection[CallId] = ()
     with suppress(StateDenied):  # an account that may only call
@@ -213,7 +222,7 @@ def unrecorded_retries(control: Control, found: Sequence[Call]) -> dict[CallId, 
 
 
 def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
-    """Return the processors without `track: all` that may have the missing outputs of these calls."""
+    """Return the processors without `track: all` that may have these calls' missing outputs."""
     if missing_calls(run) <= 0:
         return []
     flows = control.store.flows
@@ -233,7 +242,10 @@ def _unrecorded_processors(control: Control, run: Sequence[Call]) -> list[str]:
 
 
 def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, SocketName]]:
-    """Return the networks and sockets for which the `missing_calls` of a run wait; none if they will stay missing."""
+    """Return the networks and sockets for which the `missing_calls` of a run wait.
+
+    There are none if they will stay missing.
+    """
     names = _next_queues(control, found)
     now = control.clock.now()
     ends = [(now - call.finished_at).total_seconds() for call in found if call.finished_at]
@@ -269,23 +281,25 @@ def queued_retries(control: Control, found: Sequence[Call]) -> dict[CallId, str]
     return {}
 
 
-def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
-    """Return whether outputs of these calls are in the outbox or held, or the queues contain any message."""
-    if stored_calls.holds_run(control, found[0].run_id):
+def _may_be_queued(control: Control, run_calls: Sequence[Call], names: set[str]) -> bool:
+    """Return whether these calls' outputs are in the outbox or held, or a queue is not empty."""
+    if stored_calls.holds_run(control, run_calls[0].run_id):
         return True
     # An open composition returns to the name that its task had at its start.
     names = names | control.store.renaming.history().former(map(QueueName, names)).keys()
     owners = set(stored_calls.unsent_owners(control, names).values())
-    if any(call.id in owners for call in found):
+    if any(call.id in owners for call in run_calls):
         return True
     # Not timers: a call that waits for a retry has a record.
     return any(depth.total for depth in backlog.due_depths(control, names).values())
 
 
-def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
+def _next_queues(control: Control, run_calls: Sequence[Call]) -> set[str]:
     """Return the queues in which outputs of these calls can wait to be recorded."""
     flows = control.store.flows
-    senders = set(renamed_queues.present_sockets(control, [c for c in found if c.outputs]).values())
+    senders = set(
+        renamed_queues.present_sockets(control, [c for c in run_calls if c.outputs]).values()
+    )
     specs = {
         (processor.network, processor.name): processor.spec for processor in flows.processors()
     }
@@ -298,20 +312,20 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
     recorded = [plug for plug in plugs if is_recorded(*target_place(plug.network, plug.spec))]
     if len(recorded) < len(plugs):
         # Outputs will stay missing, so messages of other runs in a queue must not count for ever.
-        used = {call.plug for call in found}
+        used = {call.plug for call in run_calls}
         recorded = [plug for plug in recorded if plug.name not in used]
     processors = {(network, processor_of(SocketName(socket))) for network, socket in senders}
     canvases = [place for place in processors & specs.keys() if specs[place].canvas]
     ends = {socket_queue(*place, COMPLETE) for place in canvases}
-    composing = renamed_queues.present_sockets(control, _composing(found)).values()
+    composing = renamed_queues.present_sockets(control, _composing(run_calls)).values()
     ends |= {queue_of(*place) for place in composing if is_recorded(*place)}
     return {plug.queue for plug in recorded} | ends
 
 
-def _composing(found: Sequence[Call]) -> list[Call]:
-    """Return the tasks that have returned a composition, whose outcome returns to their own queue."""
-    ids = {call.id for call in found}
-    tasks = (call for call in found if call.outputs and "." in call.socket)
+def _composing(run_calls: Sequence[Call]) -> list[Call]:
+    """Return the tasks that returned a composition, whose outcome returns to their own queue."""
+    ids = {call.id for call in run_calls}
+    tasks = (call for call in run_calls if call.outputs and "." in call.socket)
     return [call for call in tasks if place_id(call.id, (0,)) in ids]
 
 

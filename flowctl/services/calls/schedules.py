@@ -28,7 +28,9 @@ def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
     """Return the schedules with their last and next calls."""
     flows = control.store.flows
     chosen = scope(control, network)
-    processors = {(item.network, item.name): item for item in flows.processors(chosen)}
+    processors = {
+        (processor.network, processor.name): processor for processor in flows.processors(chosen)
+    }
     return [
         _row(control, processor, socket, schedule)
         for socket in flows.sockets(chosen)
@@ -74,15 +76,15 @@ def put(
     """Set or change the schedule of a socket; omitted values are kept.
 
     Raises:
-        InvalidInput: it has no schedule and no time is given, its only time has passed, or the payload
-            is not valid JSON.
+        InvalidInput: it has no schedule and no time is given, its only time has passed, or the
+            payload is not valid JSON.
         RecipeError: the schedule cannot be read.
     """
-    found = sockets.find(control, address)
-    old = found.spec.schedule
+    socket = sockets.find(control, address)
+    old = socket.spec.schedule
     if old is None and times is None:
         raise InvalidInput(
-            f"no times given for the schedule of {found.name}",
+            f"no times given for the schedule of {socket.name}",
             remedy="give a cron expression, --every or --at",
         )
     desired = old or Schedule()
@@ -97,16 +99,19 @@ def put(
         desired = replace(desired, catchup=catchup)
     if overlap is not None:
         desired = replace(desired, overlap=overlap)
-    _write(control, found, desired)
-    return _now(control, found)
+    _write(control, socket, desired)
+    return _present_row(control, socket)
 
 
-def _now(control: Control, found: Socket) -> ScheduleRow:
-    return next(row for row in list_schedules(control, found.network) if row.name == found.name)
+def _present_row(control: Control, socket: Socket) -> ScheduleRow:
+    return next(row for row in list_schedules(control, socket.network) if row.name == socket.name)
 
 
 def _with_offset(text: str) -> str:
-    """Add the local offset to a time without one, since the scheduler may be in another time zone."""
+    """Add the local offset to a time without one.
+
+    The scheduler may be in another time zone.
+    """
     try:
         at = datetime.fromisoformat(text)
     except ValueError:
@@ -129,27 +134,32 @@ def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = scheduled_socket(control, address)
-    assert found.spec.schedule is not None
-    _write(control, found, replace(found.spec.schedule, paused=paused))
-    return _now(control, found)
+    socket = scheduled_socket(control, address)
+    assert socket.spec.schedule is not None
+    _write(control, socket, replace(socket.spec.schedule, paused=paused))
+    return _present_row(control, socket)
 
 
 def fire(control: Control, address: str) -> CallId:
-    """Call a socket now with the input of its schedule, and now as its due time; return the call ID.
+    """Call a socket now with the input of its schedule, and now as its due time.
+
+    Returns the ID of the call.
 
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = scheduled_socket(control, address)
-    assert found.spec.schedule is not None
-    payload = calls.json_payload(found.spec.schedule.payload)
-    due = due_text(found.spec.schedule, control.clock.now())
-    return calls.send(control, found, [payload], SendOptions(due=due))[0]
+    socket = scheduled_socket(control, address)
+    assert socket.spec.schedule is not None
+    payload = calls.json_payload(socket.spec.schedule.payload)
+    due = due_text(socket.spec.schedule, control.clock.now())
+    return calls.send(control, socket, [payload], SendOptions(due=due))[0]
 
 
 def due_of(control: Control, call: Call) -> str:
-    """Return the due time that a recorded call had, as for `Message.due`; empty if no schedule started it."""
+    """Return the due time that a recorded call had, as for `Message.due`.
+
+    It is empty if no schedule started it.
+    """
     with suppress(NotFound):
         while (fired := control.store.scheduling.fire_of(call.run_id)) is None:
             first = control.store.traffic.calls.get(call.run_id)
@@ -162,7 +172,10 @@ def due_of(control: Control, call: Call) -> str:
 
 
 def due_times(control: Control, calls: Sequence[Call]) -> dict[str, str]:
-    """Return the `due_of` some calls by ID, with few queries if most have none; those are omitted."""
+    """Return the `due_of` some calls by ID; calls that certainly have none are omitted.
+
+    It needs few queries if most have none.
+    """
     runs = sorted({call.run_id for call in calls})
     likely = control.store.scheduling.fired_runs(runs)
     likely |= {first.id for first in control.store.traffic.calls.ended_calls(runs) if first.replays}
@@ -175,10 +188,10 @@ def scheduled_socket(control: Control, address: str) -> Socket:
     Raises:
         InvalidInput: it has none.
     """
-    found = sockets.find(control, address)
-    if found.spec.schedule is None:
-        raise InvalidInput(f"{found.name} has no schedule", remedy="flowctl ls schedules")
-    return found
+    socket = sockets.find(control, address)
+    if socket.spec.schedule is None:
+        raise InvalidInput(f"{socket.name} has no schedule", remedy="flowctl ls schedules")
+    return socket
 
 
 def take(control: Control, address: str) -> str:
@@ -187,15 +200,16 @@ def take(control: Control, address: str) -> str:
     Raises:
         InvalidInput: it has no schedule.
     """
-    found = scheduled_socket(control, address)
-    _write(control, found, None)
-    return found.name
+    socket = scheduled_socket(control, address)
+    _write(control, socket, None)
+    return socket.name
 
 
-def _write(control: Control, found: Socket, schedule: Schedule | None) -> None:
+def _write(control: Control, socket: Socket, schedule: Schedule | None) -> None:
+    """Store the schedule of a socket in its recipe; None deletes it."""
     # Listings need this module, but not what changes networks.
     from flowctl.services.networks import network_edits
 
-    desired = replace(found.spec, schedule=schedule)
-    change = network_edits.with_socket(found.processor, desired, was=found.spec)
-    network_edits.carry_out(control, network_edits.edit(control, found.network, change))
+    desired = replace(socket.spec, schedule=schedule)
+    change = network_edits.with_socket(socket.processor, desired, was=socket.spec)
+    network_edits.carry_out(control, network_edits.edit(control, socket.network, change))

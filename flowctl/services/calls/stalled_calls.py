@@ -52,13 +52,15 @@ class StallWatch:
         now = self._control.clock.monotonic()
         if now - self._checked_at < waiting.GRACE:
             return
-        found = self._unable_processors()
-        needed = places() if found else ()
-        found = [item for item in found if (item.network, item.name) in needed]
+        unable = self._unable_processors()
+        needed = places() if unable else ()
+        unable = [
+            processor for processor in unable if (processor.network, processor.name) in needed
+        ]
         before = self._unable
-        self._unable = {item.id for item in found}
+        self._unable = {processor.id for processor in unable}
         self._checked_at = now
-        for processor in found:
+        for processor in unable:
             if processor.id in before:
                 raise Refused(
                     f"the call stays queued: {health.check_desired(processor).sentence}",

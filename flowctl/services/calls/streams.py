@@ -1,6 +1,7 @@
 """Reads the values of a stream from its record, while its call runs or later.
 
-So a reader gets each value once and in order, whatever happens to workers, and a slow one delays nothing.
+So a reader gets each value once and in order, whatever happens to workers, and a slow one delays
+nothing.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from flowctl.services.networks import sockets
 
 
 def is_stream(socket: Socket) -> bool:
-    """Return whether callers of a socket get values; those of a network get the first result that leaves it."""
+    """Return whether callers of a socket get values.
+
+    Callers of a network get the first result that leaves it.
+    """
     return socket.spec.stream and not isinstance(socket, EntrySocket)
 
 
@@ -44,7 +48,10 @@ def check_readable(control: Control, socket: Socket) -> None:
 
 
 class StreamReader:
-    """Returns the values of a call page by page. After the last, `pending.answer` is its outcome."""
+    """Returns the values of a call page by page.
+
+    After the last page, `pending.answer` is its outcome.
+    """
 
     def __init__(self, control: Control, pending: PendingCall, start: int = 0) -> None:
         if start < 0:
@@ -83,7 +90,10 @@ class StreamReader:
         return self._may_have_more or self.pending.answer is not None
 
     def look(self) -> list[Value] | None:
-        """Return further values without waiting: none after the last, None if the call may still yield some."""
+        """Return further values without waiting.
+
+        Returns an empty list after the last value, and None if the call may still yield some.
+        """
         if self.pending.answer is None:
             if page := self._read():
                 return page

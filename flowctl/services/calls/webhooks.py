@@ -1,4 +1,4 @@
-"""Deliveries to webhooks: check their signatures, derive the input of the call, and record refusals."""
+"""Deliveries to webhooks: check signatures, derive the input of the call, and record refusals."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ class Delivery(NamedTuple):
     ids: Sequence[CallId]
 
     def check(self, control: Control, socket: Socket) -> None:
-        """Raise `InvalidArguments` if it does not match the annotations; further fields are ignored."""
+        """Raise `InvalidArguments` if it does not match the annotations.
+
+        Further fields are ignored.
+        """
         if socket.task and socket.task.result:
             from flowctl.services.calls import argument_checks  # its imports take time
 
@@ -106,11 +109,11 @@ def signing_secrets(keys: PrivateKeys, socket: Socket, of_network: Sequence[Secr
     """Return the values with which the sender of a webhook may sign."""
     names = _webhook(socket).secrets()
     stored = {secret.name: secret for secret in of_network}
-    if not (found := [stored[name] for name in names if name in stored]):
+    if not (available := [stored[name] for name in names if name in stored]):
         name = address_of(socket.network, names[0])
         raise Misconfigured(f"secret {name} has no value", remedy=f"flowctl secret set {name}")
     try:
-        return list(map(keys.decrypt, found))
+        return list(map(keys.decrypt, available))
     except Refused as error:
         raise Misconfigured(error.message, remedy=error.remedy) from error
 
@@ -158,6 +161,7 @@ def _webhook(socket: Socket) -> Webhook:
 
 
 def _value(socket: Socket, body: bytes, content_type: str) -> Payload:
+    """Return the value of a body; GitHub and Slack may wrap it in a form as `payload`."""
     webhook = _webhook(socket)
 
     def read_json(text: str | bytes) -> Payload:
@@ -197,7 +201,12 @@ def _with_headers(webhook: Webhook, value: Payload, headers: Headers) -> Payload
 def record_refusal(control: Control, socket: Socket, reason: str) -> None:
     """Record an event; every reader sees it, so the reason must not quote the request."""
     event = Event(
-        id=0, at=control.clock.now(), kind="socket", object=socket.name, action=REFUSED,
-        note=reason, network=socket.network,
-    )  # fmt: skip
+        id=0,
+        at=control.clock.now(),
+        kind="socket",
+        object=socket.name,
+        action=REFUSED,
+        note=reason,
+        network=socket.network,
+    )
     control.store.events.add([event])

@@ -1,7 +1,9 @@
-"""The backlog: counts, lists, moves and ends the messages of queues, in whichever of the `places` they wait.
+"""The backlog: counts, lists, moves and ends the messages of queues.
 
-Other services read and change waiting messages only through this module, so that none misses a place.
-Calls end when their messages are deleted, and are reopened when these return from the trash.
+The messages may wait in any of the `places`.
+
+Other services read and change waiting messages only through this module, so that none misses a
+place. Calls end when their messages are deleted, and are reopened when these return from the trash.
 """
 
 from __future__ import annotations
@@ -24,7 +26,10 @@ FULL_PAUSE = 0.5
 
 
 def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
-    """Return the depths of these queues; one that the broker lacks is omitted, unless messages wait for it."""
+    """Return the depths of these queues.
+
+    One that the broker lacks is omitted, unless messages wait for it.
+    """
     # In the order in which a message moves, so that it is seldom missed on its way.
     return _sum_depths(control, queues, reversed(places.IN_ORDER))
 
@@ -39,20 +44,19 @@ def _sum_depths(
     control: Control, queues: Iterable[str], kinds: Iterable[type[Place]]
 ) -> dict[str, Depth]:
     names = list(queues)
-    found: dict[str, Depth] = {}
+    totals: dict[str, Depth] = {}
     if not names:
-        return found
+        return totals
     for kind in kinds:
-        with suppress(
-            StateDenied
-        ):  # an account that may only call reads neither held calls nor joins
+        # An account that may only call reads neither held calls nor joins.
+        with suppress(StateDenied):
             for name, depth in kind(control).depths(names).items():
-                found[name] = found[name] + depth if name in found else depth
-    return found
+                totals[name] = totals[name] + depth if name in totals else depth
+    return totals
 
 
 def count_left_by_removal(control: Control, queues: Iterable[str]) -> dict[str, int]:
-    """Return the number of messages that stay in each of these queues if their sockets and plugs are removed."""
+    """Return how many messages stay in each of these queues if their sockets and plugs go."""
     names = list(queues)
     counts = control.store.traffic.left_values.count_if_removed(names)
     removed = set(names)
@@ -74,16 +78,16 @@ def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> l
     Raises:
         NotFound: there is no such queue.
     """
-    found: list[Message] = []
+    messages: list[Message] = []
     for place in _places(control):
-        some: list[Message] = []
+        of_place: list[Message] = []
         with _unless_stored(control, queue):
-            some = place.peek(queue, limit - len(found), offset)
-        found += some
-        if len(found) >= limit:
+            of_place = place.peek(queue, limit - len(messages), offset)
+        messages += of_place
+        if len(messages) >= limit:
             break
-        offset = max(0, offset - place.count(queue)) if offset and not some else 0
-    return found
+        offset = max(0, offset - place.count(queue)) if offset and not of_place else 0
+    return messages
 
 
 def browse(control: Control, queue: str) -> Iterator[list[Message]]:
@@ -98,7 +102,10 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
 
 
 def locate(control: Control, call_id: str, queues: Iterable[str]) -> QueuePosition | None:
-    """Return where the message of a call waits in these queues; None if it is in none, or a worker has it."""
+    """Return where the message of a call waits in these queues.
+
+    Returns None if it is in none, or a worker has it.
+    """
     names = list(queues)
     for place in reversed(_places(control)):  # in the order in which a message moves
         if position := place.locate(call_id, names):
@@ -114,11 +121,14 @@ def move(
     ids: Sequence[str] | None = None,
     limit: int = 0,
 ) -> int:
-    """Move messages (all, the first `limit`, or those named) and return how many; delayed ones stay delayed.
+    """Move messages (all, the first `limit`, or those named) and return how many.
+
+    Delayed messages stay delayed.
 
     Raises:
         NotFound: one of the queues does not exist.
-        PublishFailed: the target is full, and only some messages were moved. Those from the trash wait for room.
+        PublishFailed: the target is full, and only some messages were moved. Those from the trash
+            wait for room.
     """
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
@@ -145,7 +155,10 @@ def move_delayed(control: Control, source: str, target: str) -> int:
 
 
 def _returning_ids(control: Control, source: str, limit: int) -> list[str]:
-    """Return the IDs of the first messages of a queue, or of all; delete those whose key was sent again since."""
+    """Return the IDs of the first messages of a queue, or of all.
+
+    Messages whose key was sent again since are deleted instead.
+    """
     ids: list[str] = []
     replaced: list[str] = []
     for page in [peek(control, source, limit=limit)] if limit else browse(control, source):
@@ -179,7 +192,7 @@ def move_when_room(control: Control, source: str, target: QueueName, ids: Collec
 
 
 def _is_return(control: Control, source: QueueName, target: QueueName) -> bool:
-    """Return whether messages move from the trash, or from a queue without a consumer, to wait again."""
+    """Return whether messages move from the trash or a queue without a consumer, to wait again."""
     if is_trash(target) or source.endswith(DEAD) or target.endswith(DEAD):
         return False
     flows = control.store.flows
@@ -236,12 +249,15 @@ def delete_queues(control: Control, queues: Iterable[str]) -> int:
 
 
 def delete_used_values(control: Control, sockets: Sequence[str]) -> None:
-    """Delete the values that `latest` joins of removed sockets would use again if these returned."""
+    """Delete the values that `latest` joins of removed sockets would reuse if these returned."""
     control.store.traffic.left_values.delete_used(sockets)
 
 
 def handle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
-    """Treat what workers stored after these queues lost their consumer like what was there at the removal."""
+    """Handle what workers stored after these queues lost their consumer.
+
+    It is treated like what was there at the removal.
+    """
     traffic = control.store.traffic
     names = list(queues)
     for socket in traffic.left_values.count_if_removed(names):
@@ -251,10 +267,13 @@ def handle_late_arrivals(control: Control, queues: Iterable[str]) -> None:
 
 
 def release_held(control: Control, ids: Sequence[str]) -> int:
-    """Return held calls to their queues, and return their number; the scheduler sends those that do not fit."""
+    """Return held calls to their queues, and return their number.
+
+    The scheduler sends those that do not fit.
+    """
     count = 0
-    for some in places.batches(ids):
-        messages = control.store.traffic.waits.take_out(some)
+    for batch in places.batches(ids):
+        messages = control.store.traffic.waits.take_out(batch)
         count += len(messages)
         with suppress(PublishFailed):
             places.publish_taken(control, messages)
@@ -268,7 +287,7 @@ def _places(control: Control) -> list[Place]:
 
 
 def _is_requested(control: Control) -> bool:
-    """Return whether the broker passes requests to the scheduler, whose answers include all places."""
+    """Return whether the broker passes requests to the scheduler, which answers for all places."""
     return bool(getattr(control.broker, "is_requested", False))
 
 

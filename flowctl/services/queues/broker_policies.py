@@ -12,7 +12,10 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.text.formatting import plural
 
-REMEDY = 'exclude the queues of flowctl from the policy: see "Policies of RabbitMQ" in docs/guides/servers.md'
+REMEDY = (
+    "exclude the queues of flowctl from the policy: "
+    'see "Policies of RabbitMQ" in docs/guides/servers.md'
+)
 _TIMEOUT = 5.0
 _AMQP_PORTS = (None, 5671, 5672)
 
@@ -25,7 +28,10 @@ class PolicyLimit(Struct, frozen=True):
 
 
 def is_checkable(control: Control, management: str) -> bool:
-    """Return whether the management API is known: its default port goes with the default port of AMQP."""
+    """Return whether the management API is known.
+
+    Its default port goes with the default port of AMQP.
+    """
     if control.settings.broker.startswith("embedded:"):
         return False
     return bool(management) or urlsplit(nodes_of(control.settings.broker)[0]).port in _AMQP_PORTS
@@ -40,14 +46,19 @@ def limits(control: Control, management: str = "", timeout: float = _TIMEOUT) ->
     from flowctl.broker.rabbit.management.management import RabbitAccounts
     from flowctl.broker.rabbit.management.policies import effects
 
-    found = RabbitAccounts(control.settings.broker, management, timeout).policies()
-    own = queues.model_queue_names(control) | {
+    policies = RabbitAccounts(control.settings.broker, management, timeout).policies()
+    of_flowctl = queues.model_queue_names(control) | {
         trash.queue for trash in control.store.journal.trash()
     }
     limited: dict[tuple[str, str, bool], list[str]] = defaultdict(list)
-    for policy in found:
-        for effect in effects(policy) if policy.queue in own else ():
-            setting = f"policy {' and '.join(policy.names)} sets {effect.key} to {policy.definition[effect.key]}"
+    for policy in policies:
+        if policy.queue not in of_flowctl:
+            continue
+        for effect in effects(policy):
+            setting = (
+                f"policy {' and '.join(policy.names)} sets {effect.key} to "
+                f"{policy.definition[effect.key]}"
+            )
             limited[setting, effect.text, effect.loses_messages].append(policy.queue)
     return [
         PolicyLimit(

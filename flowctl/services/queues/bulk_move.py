@@ -25,21 +25,23 @@ def ignore_progress(_moved: int, _of: int) -> None:
 def move_all(
     control: Control, source: QueueName, target: QueueName, progress: LogLine = ignore_progress
 ) -> int:
-    """Move the messages that are now held, ready or delayed in a queue to the end of another one; return their number.
+    """Move the messages that are now held, ready or delayed in a queue to another one.
+
+    They are appended to its end. Returns their number.
 
     Raises:
         NotFound: one of the queues does not exist.
         PublishFailed: the target is full; the messages that fit were moved.
     """
-    moved = some = backlog.move(control, source, target, limit=SLICE)
-    if some < SLICE:
+    moved = last_batch = backlog.move(control, source, target, limit=SLICE)
+    if last_batch < SLICE:
         return moved
     depth = backlog.depths(control, [source]).get(source)
     left = depth.total - depth.unacked if depth else 0
     total = moved + left
-    while left > 0 and some:
+    while left > 0 and last_batch:
         progress(moved, total)
-        some = backlog.move(control, source, target, limit=min(SLICE, left))
-        moved = moved + some
-        left = left - some
+        last_batch = backlog.move(control, source, target, limit=min(SLICE, left))
+        moved = moved + last_batch
+        left = left - last_batch
     return moved

@@ -24,7 +24,8 @@ def letters_to_send(
 ) -> list[Message]:
     """Return the dead letters with these IDs, the first `limit`, or all, without cancelled ones.
 
-    `read` returns the first messages of the queue, or all for 0. `network` is that of the target queue.
+    `read` returns the first messages of the queue, or all for 0. `network` is that of the target
+    queue.
 
     Raises:
         Refused: there are such dead letters, but all of them were cancelled.
@@ -34,23 +35,23 @@ def letters_to_send(
         letters = read(size)
         chosen = [letter for letter in letters if not ids or letter.id in ids]
         cancelled = cancelled_ids(control, network, chosen)
-        found = [letter for letter in chosen if letter.id not in cancelled]
-        if not size or len(found) >= limit or len(letters) < size:
+        sendable = [letter for letter in chosen if letter.id not in cancelled]
+        if not size or len(sendable) >= limit or len(letters) < size:
             break
         size *= 2
-    if chosen and not found:
+    if chosen and not sendable:
         call_id = chosen[0].id
         raise Refused(
             f"{call_id} or its run was cancelled",
             remedy=f"flowctl replay {call_id} runs it again as a new run",
         )
-    return found[: limit or None]
+    return sendable[: limit or None]
 
 
 def describe_left_out(
     control: Control, queue: str, target: str = "", ids: Sequence[str] = ()
 ) -> str:
-    """Return a sentence about the dead letters that were not sent to a queue because they were cancelled.
+    """Return a sentence about the dead letters that were not sent because they were cancelled.
 
     It is empty if there are none. With `ids`, only messages whose IDs begin with one of them count.
     """
@@ -71,8 +72,8 @@ def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -
     """Return the IDs of the messages that workers of a network would drop."""
     keys = {message.id: _keys(message) for message in messages}
     every = sorted(set().union(*keys.values()))
-    found = control.store.traffic.cancels.are_dropped(every, network=network) if every else set()
-    return {message_id for message_id, some in keys.items() if found & some}
+    dropped = control.store.traffic.cancels.are_dropped(every, network=network) if every else set()
+    return {message_id for message_id, message_keys in keys.items() if dropped & message_keys}
 
 
 def _keys(message: Message) -> set[str]:

@@ -11,9 +11,12 @@ from flowctl.services.control import Control
 
 
 def origin_finder(control: Control, socket_queue: str) -> Callable[[str], str]:
-    """Return a function that gives the present name of the queue from which a dead letter of a socket came.
+    """Return a function that gives the present name of the queue that a dead letter came from.
 
-    If several objects have had that name, it is the one that leads to the socket, or else the socket itself.
+    The dead letters are those of the socket with `socket_queue`.
+
+    If several objects have had that name, it is the one that leads to the socket, or else the
+    socket itself.
     """
     history = control.store.renaming.history()
 

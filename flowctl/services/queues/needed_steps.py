@@ -19,10 +19,13 @@ from flowctl.text.formatting import first_of, plural
 
 
 def _runs_by_queue(control: Control, queues: Sequence[str]) -> dict[str, list[str]]:
-    """Return the runs that still need each of these queues: for a step, or for the outcome of their canvas."""
+    """Return the runs that still need each of these queues.
+
+    A run needs a queue for a step, or for the outcome of its canvas.
+    """
     if not queues:
         return {}
-    found = defaultdict[str, set[str]](set)
+    by_queue = defaultdict[str, set[str]](set)
     with suppress(StateDenied):
         present = cache(control.store.renaming.history().present)
         for canvases in _canvases_naming(control, set(queues), present):
@@ -30,8 +33,8 @@ def _runs_by_queue(control: Control, queues: Sequence[str]) -> dict[str, list[st
             for canvas in canvases:
                 needed = {canvas.exit, *(step.queue for step in steps[canvas.id])}
                 for queue in set(map(present, needed)).intersection(queues):
-                    found[queue].add(canvas.run_id)
-    return {queue: sorted(runs) for queue, runs in sorted(found.items())}
+                    by_queue[queue].add(canvas.run_id)
+    return {queue: sorted(runs) for queue, runs in sorted(by_queue.items())}
 
 
 def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
@@ -44,16 +47,19 @@ def _sentence(queue: QueueName, runs: Sequence[str]) -> str:
 
 
 def warnings(control: Control, queues: Sequence[str]) -> list[str]:
-    """Return a warning for each of these queues that open runs need, although it loses its consumer."""
+    """Return a warning for each of these queues that loses its consumer while open runs need it."""
     return [
-        f"{_sentence(QueueName(queue), runs)}; without the socket, such a run stops there. Keep the socket until these runs"
+        f"{_sentence(QueueName(queue), runs)}; without the socket, such a run stops there. "
+        "Keep the socket until these runs"
         f" have ended, or continue those that have stopped with `flowctl queue move {queue} SOCKET`"
         for queue, runs in _runs_by_queue(control, queues).items()
     ]
 
 
 def refuse(control: Control, queues: Sequence[str], forced: str) -> None:
-    """Refuse to remove the consumers of queues that open runs need; `forced` is how to do it anyway.
+    """Refuse to remove the consumers of queues that open runs need.
+
+    `forced` is how to do it anyway.
 
     Raises:
         Refused: a run needs one.
@@ -71,7 +77,11 @@ def _canvases_naming(
     after = ""
     while page := traffic.canvases.page(after):
         after = page[-1].id
-        named = {own.id: own for own in page if not queues.isdisjoint(map(present, _queues(own)))}
+        named = {
+            canvas.id: canvas
+            for canvas in page
+            if not queues.isdisjoint(map(present, _queues(canvas)))
+        }
         roots = traffic.calls.find(list(named))
         yield [named[root.id] for root in roots if _may_continue(root)]
 

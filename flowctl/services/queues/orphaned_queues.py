@@ -1,7 +1,9 @@
-"""Queues without a consumer: their socket, plug or network was removed while messages waited in them.
+"""Queues without a consumer.
 
-RabbitMQ cannot list queues over AMQP, so their names come from the events of the removals. Those events
-expire; `remember` records a queue again that still holds messages then.
+Their socket, plug or network was removed while messages waited in them.
+
+RabbitMQ cannot list queues over AMQP, so their names come from the events of the removals. Those
+events expire; `remember` records a queue again that still holds messages then.
 """
 
 from __future__ import annotations
@@ -33,23 +35,23 @@ _REMOVAL_EVENTS = (
 """Kinds and actions of the events that name such queues."""
 _PAGE = 1000
 ASIDE = ".moving"
-"""The ending of the queue that keeps the messages of another one while the scheduler replaces it."""
+"""The ending of the queue that keeps another one's messages while the scheduler replaces it."""
 
 
 def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRow]:
     """Return the queues that are not `known` and may hold messages, in a network or in all."""
-    found = {
+    by_name = {
         row.name: row
         for row in map(_parked_row, _networks(control))
         if network in ("", row.network)
     }
     for event in _events(control, network):
-        found |= {row.name: row for row in _of(event)}
+        by_name |= {row.name: row for row in _of(event)}
     for name in control.broker.queues():
         row = _row(QueueName(name))
         if not is_trash(QueueName(name)) and network in ("", row.network):
-            found.setdefault(name, row)
-    return [row for name, row in found.items() if name.removesuffix(ASIDE) not in known]
+            by_name.setdefault(name, row)
+    return [row for name, row in by_name.items() if name.removesuffix(ASIDE) not in known]
 
 
 def record(control: Control, queues: Iterable[str]) -> None:

@@ -1,4 +1,7 @@
-"""Queues that still have their former `max_length` or `ttl`: the scheduler records them as events."""
+"""Queues that still have their former `max_length` or `ttl`.
+
+The scheduler records them as events.
+"""
 
 from __future__ import annotations
 

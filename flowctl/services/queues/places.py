@@ -1,4 +1,7 @@
-"""The places in which the messages of a queue wait, behind one interface. Only the backlog uses them."""
+"""The places in which the messages of a queue wait, behind one interface.
+
+Only the backlog uses them.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ PAGE = 500
 
 
 class Place(ABC):
-    """A kind of storage for waiting messages. Only the broker raises `NotFound` for a missing queue."""
+    """A kind of storage for waiting messages.
+
+    Only the broker raises `NotFound` for a missing queue.
+    """
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -43,7 +49,7 @@ class Place(ABC):
 
     @abstractmethod
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
-        """Move messages (all, the first `limit`, or those named) to another queue; return their number."""
+        """Move all messages, the first `limit`, or those named to a queue; return their number."""
 
     @abstractmethod
     def delete(self, queue: str, ids: Sequence[str] | None) -> int:
@@ -55,9 +61,16 @@ class Place(ABC):
         return depth.total - depth.unacked
 
     def _without_bodies(self, queue: QueueName) -> list[Message]:
-        """Return the messages whose calls end if they are deleted; the calls of the trash have ended."""
+        """Return the messages whose calls end if they are deleted.
+
+        The calls of messages in the trash have ended already.
+        """
         pages = () if is_trash(queue) else self.pages(queue)
-        return [structs.replace(item, body=b"", content_type="") for page in pages for item in page]
+        return [
+            structs.replace(message, body=b"", content_type="")
+            for page in pages
+            for message in page
+        ]
 
 
 class BrokerMessages(Place):
@@ -68,7 +81,7 @@ class BrokerMessages(Place):
         return self._control.broker.depth(queues)
 
     def count(self, queue: str) -> int:
-        """Count only ready messages: the broker does not list those that an earlier release delayed."""
+        """Count only ready messages: the broker lists none that an earlier release delayed."""
         return self.depths([queue]).get(queue, Depth()).ready
 
     def peek(self, queue: str, limit: int, offset: int) -> list[Message]:
@@ -180,21 +193,25 @@ class _ArrivedMessages(Place):
     def locate(self, call_id: str, queues: Sequence[str]) -> QueuePosition | None:
         """Return a message, which is ahead of those at the broker."""
         queue = self._queue_of(call_id)
-        found = self._load([call_id]) if queue in queues else []
-        return QueuePosition(queue=QueueName(queue), message=found[0], ahead=0) if found else None
+        messages = self._load([call_id]) if queue in queues else []
+        return (
+            QueuePosition(queue=QueueName(queue), message=messages[0], ahead=0)
+            if messages
+            else None
+        )
 
     def move(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
         """Publish messages; if the target refuses a batch, the scheduler sends it later."""
         count = 0
-        for some in batches(self._chosen(source, ids, limit)):
-            count += publish_taken(self._control, self._take_out(some, target))
+        for batch in batches(self._chosen(source, ids, limit)):
+            count += publish_taken(self._control, self._take_out(batch, target))
         return count
 
     def delete(self, queue: str, ids: Sequence[str] | None) -> int:
         """Delete messages."""
         count = 0
-        for some in batches(self._chosen(queue, ids, 0)):
-            messages = [gone.message for gone in self._take_out(some, None)]
+        for batch in batches(self._chosen(queue, ids, 0)):
+            messages = [gone.message for gone in self._take_out(batch, None)]
             unrun_calls.end_purged(self._control, queue, [messages])
             count += len(messages)
         return count
@@ -255,7 +272,7 @@ class LeftMessages(_ArrivedMessages):
 
     def _load(self, ids: Sequence[str]) -> list[Message]:
         messages = self._control.store.traffic.left_values.messages(ids)
-        return [structs.replace(item, reason="it waited in a join") for item in messages]
+        return [structs.replace(message, reason="it waited in a join") for message in messages]
 
     def _take_out(self, ids: Sequence[str], target: str | None) -> list[Outgoing]:
         return self._control.store.traffic.left_values.take_out(ids, target)

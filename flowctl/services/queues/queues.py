@@ -1,7 +1,7 @@
 """Declares, lists, reads, purges and moves queues.
 
-The queues of a network are derived from its sockets and plugs; `specs_of` defines how each is declared,
-for all interfaces, workers and the scheduler.
+The queues of a network are derived from its sockets and plugs; `specs_of` defines how each is
+declared, for all interfaces, workers and the scheduler.
 """
 
 from __future__ import annotations
@@ -65,15 +65,18 @@ def socket_specs(socket: Socket) -> list[QueueSpec]:
 
 
 def plug_spec(plug: Plug) -> QueueSpec:
-    """Return how the queue of a plug is declared; expired messages go to the dead letters of the target."""
+    """Return how the queue of a plug is declared.
+
+    Expired messages go to the dead letters of the target.
+    """
     dead = dead_queue(queue_of(*target_place(plug.network, plug.spec)))
     return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 
 def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec]:
     """Return how all queues of these sockets and plugs are declared."""
-    found = [spec for socket in sockets for spec in socket_specs(socket)]
-    return found + [plug_spec(plug) for plug in with_queue(plugs)]
+    of_sockets = [spec for socket in sockets for spec in socket_specs(socket)]
+    return of_sockets + [plug_spec(plug) for plug in with_queue(plugs)]
 
 
 def of_topology(topology: Topology) -> list[str]:
@@ -90,7 +93,7 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
 
 
 def every_queue(control: Control) -> list[str]:
-    """Return all queues, in the order in which users move messages: from dead letters, to the trash."""
+    """Return all queues in the order that users move messages: dead letters first, trash last."""
     known = {row.name for row in rows_of(control)}
     known |= {row.name for row in orphaned_queues.rows(control, "", known)}
     known |= control.broker.depth([name + orphaned_queues.ASIDE for name in known]).keys()
@@ -99,7 +102,9 @@ def every_queue(control: Control) -> list[str]:
 
 
 def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
-    """Return all queues with their depths, including queues without a consumer that still contain messages.
+    """Return all queues with their depths.
+
+    Queues without a consumer are included if they still contain messages.
 
     Raises:
         BrokerUnavailable: it does not answer.
@@ -118,10 +123,10 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
     flows = control.store.flows
     sockets = flows.sockets(network)
     plugs = flows.plugs(network)
-    direct = [QueueRow(item.queue, item.network, "socket", item.name) for item in sockets]
+    direct = [QueueRow(socket.queue, socket.network, "socket", socket.name) for socket in sockets]
     carried = [
-        QueueRow(item.queue, item.network, "plug", item.name, target=item.spec.target)
-        for item in with_queue(plugs)
+        QueueRow(plug.queue, plug.network, "plug", plug.name, target=plug.spec.target)
+        for plug in with_queue(plugs)
     ]
     dead = [
         QueueRow(dead_queue(QueueName(row.name)), row.network, "dead", row.owner) for row in direct
@@ -179,21 +184,24 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
     ]
     if not (exact or owned) and "." in name and backlog.depths(control, [name]):
         return QueueName(name)  # it still exists after the removal of its socket or plug
-    return QueueName(_only(exact or owned, word, [row.name for row in rows]))
+    return QueueName(_only_match(exact or owned, word, [row.name for row in rows]))
 
 
 def _is_role(row: QueueRow, role: str) -> bool:
     return row.role == role if role else row.role != "dead"
 
 
-def _only(found: Sequence[str], word: str, known: Sequence[str]) -> str:
-    if not found:
-        raise NotFound("queue", word, near=nearest(word, known), remedy="flowctl ls queues")
-    if len(set(found)) > 1:
-        raise InvalidInput(
-            f'"{word}" is ambiguous: {", ".join(sorted(found))}', remedy="write the full name"
+def _only_match(matches: Sequence[str], requested: str, known: Sequence[str]) -> str:
+    if not matches:
+        raise NotFound(
+            "queue", requested, near=nearest(requested, known), remedy="flowctl ls queues"
         )
-    return found[0]
+    if len(set(matches)) > 1:
+        raise InvalidInput(
+            f'"{requested}" is ambiguous: {", ".join(sorted(matches))}',
+            remedy="write the full name",
+        )
+    return matches[0]
 
 
 def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0) -> list[Message]:
@@ -295,7 +303,8 @@ def retry(
 ) -> dict[str, int]:
     """Send dead letters back to the queues they came from; return how many went to each.
 
-    All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.describe_left_out`).
+    All go, or the first `limit`, or those with these ids, except cancelled ones
+    (`cancelled_runs.describe_left_out`).
     """
     control.may_write(Right.SEND, network_of(queue))
     change_log.check_locks(control, [f"queue/{queue}"])
@@ -316,8 +325,8 @@ def move(
 ) -> int:
     """Move messages from one queue to another and return how many.
 
-    A move of at most `MOST_KNOWN` messages can be undone while they are in the target queue. Cancelled
-    dead letters stay.
+    A move of at most `MOST_KNOWN` messages can be undone while they are in the target queue.
+    Cancelled dead letters stay.
 
     Raises:
         Refused: the target has no consumer.
@@ -333,7 +342,7 @@ def move(
     named = full_ids(control, source, ids) or None
     ensure(control, [source, target])
     command = " ".join(["flowctl queue move", source, target, *ids])
-    known = named or _few(control, source, limit)
+    known = named or _undoable_ids(control, source, limit)
     if source.endswith(DEAD) or not known:
         if not (count := _move(control, source, target, named, limit)):
             return 0
@@ -346,7 +355,7 @@ def move(
     return count
 
 
-def _few(control: Control, queue: QueueName, limit: int) -> list[str]:
+def _undoable_ids(control: Control, queue: QueueName, limit: int) -> list[str]:
     """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
     depth = backlog.depths(control, [queue]).get(queue, Depth())
     count = depth.total - depth.unacked
@@ -375,22 +384,22 @@ def return_letters(control: Control, dead: QueueName, letters: Iterable[Message]
     Raises:
         Refused: the socket is gone as well.
     """
-    own = dead.removesuffix(DEAD)
-    present_origin = origin_finder(control, own)
+    socket_queue = dead.removesuffix(DEAD)
+    present_origin = origin_finder(control, socket_queue)
     origins: dict[str, list[str]] = {}
     for letter in letters:
         origins.setdefault(present_origin(letter.origin), []).append(letter.id)
     present = model_queue_names(control)
-    if origins and own not in present:
+    if origins and socket_queue not in present:
         raise Refused(
             f"the socket of {dead} was removed",
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
-    ensure(control, [*origins, own])
+    ensure(control, [*origins, socket_queue])
     homes: dict[str, list[str]] = {}
     for origin, ids in origins.items():
         # The queue of a deleted plug may still exist, but has no consumer.
-        homes.setdefault(origin if origin in present else own, []).extend(ids)
+        homes.setdefault(origin if origin in present else socket_queue, []).extend(ids)
     return {home: send_again(control, dead, QueueName(home), ids) for home, ids in homes.items()}
 
 
@@ -399,8 +408,10 @@ def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequen
     traffic = control.store.traffic
     count = 0
     left = list(ids)
+    if not ids:
+        return 0
     # RabbitMQ hides some or all messages while another process reads the queue.
-    for _ in poll(_HIDDEN_PAUSES, attempts=5) if ids else ():
+    for _ in poll(_HIDDEN_PAUSES, attempts=5):
         if count:  # those that were sent may have failed again
             ended = {call.id for call in traffic.calls.ended_calls(left)}
             left = [name for name in left if name not in ended]
@@ -419,20 +430,23 @@ def send_again(control: Control, dead: QueueName, target: QueueName, ids: Sequen
 
 
 def count_received(control: Control, queue: str) -> int:
-    """Return the number of messages of a queue that workers have: they run, or wait for an executor or their batch."""
+    """Return the number of messages of a queue that workers have.
+
+    They run, or wait for an executor or their batch.
+    """
     return backlog.due_depths(control, [queue]).get(queue, Depth()).unacked
 
 
 def all_messages(control: Control, queue: QueueName, limit: int = 0) -> list[Message]:
     """Return all messages of a queue, oldest first, or the first `limit`."""
-    found: list[Message] = []
+    messages: list[Message] = []
     size = PAGE
-    while page := peek(control, queue, limit=size, offset=len(found)):
-        found += page
-        if limit and len(found) >= limit:
-            return found[:limit]
-        size = min(page_after(page), limit - len(found)) if limit else page_after(page)
-    return found
+    while page := peek(control, queue, limit=size, offset=len(messages)):
+        messages += page
+        if limit and len(messages) >= limit:
+            return messages[:limit]
+        size = min(page_after(page), limit - len(messages)) if limit else page_after(page)
+    return messages
 
 
 def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str]:
@@ -444,7 +458,7 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
     if not ids:
         return []
     present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
-    found: list[str] = []
+    whole_ids: list[str] = []
     for requested_id in ids:
         is_whole = requested_id in present  # other IDs may start with it
         matches = (
@@ -456,8 +470,8 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
             raise NotFound("message", requested_id, remedy=f"flowctl queue peek {queue}")
         if len(matches) > 1:
             raise InvalidInput(f"{len(matches)} messages begin with {requested_id}")
-        found += matches
-    return found
+        whole_ids += matches
+    return whole_ids
 
 
 def delete_all(control: Control, names: Iterable[str]) -> int:

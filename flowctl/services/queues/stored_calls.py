@@ -1,4 +1,6 @@
-"""The backlog of single calls and runs, as far as the database has it: timers, held calls and the outbox.
+"""The backlog of single calls and runs, as far as the database has it.
+
+The database has the timers, the held calls and the outbox.
 
 These reads use indexes and need no broker, so they suit callers that poll.
 """
@@ -46,13 +48,16 @@ def held_calls(
 def count_approvals(
     control: Control, *, ids: Collection[str] | None = None, run_id: str = ""
 ) -> dict[str, int]:
-    """Return how many of some calls, or of the calls of a run, wait for a decision at each socket."""
+    """Return how many of some calls, or of a run's calls, wait for a decision at each socket."""
     query = HeldQuery(ids=ids, run_id=run_id, reason=HoldReason.APPROVAL)
-    return {found.socket: found.count for found in control.store.traffic.held.counts(query)}
+    return {row.socket: row.count for row in control.store.traffic.held.counts(query)}
 
 
 def held_queue(control: Control, call_id: str) -> str:
-    """Return the queue of a call that is held, or that a worker has taken from the held calls; else empty."""
+    """Return the queue of a call that is held, or that a worker has taken from the held calls.
+
+    For any other call it is empty.
+    """
     return control.store.traffic.waits.queue_of(call_id)
 
 
@@ -62,14 +67,17 @@ def holds_run(control: Control, run_id: str) -> bool:
 
 
 def unsent_message(control: Control, call_id: str) -> Outgoing | None:
-    """Return the message of a call if the broker has not confirmed it, and the account may read payloads."""
+    """Return the message of a call if the broker has not confirmed it.
+
+    Returns None if the account may not read payloads.
+    """
     with suppress(StateDenied):
         return control.store.traffic.outbox.unsent_message(call_id)
     return None
 
 
 def unsent_owners(control: Control, queues: Collection[str]) -> dict[str, str]:
-    """Return the call that sends each unconfirmed message for these queues, by the ID of the message."""
+    """Return the call that sends each unconfirmed message for these queues, by message ID."""
     return control.store.traffic.outbox.unsent_owners(queues)
 
 

@@ -1,7 +1,8 @@
 """Publishes delayed messages when they are due.
 
-The leading scheduler does this for all queues. Workers do it for their own, so that delays and retries go on
-while no scheduler leads. If a process dies while it publishes, the scheduler sends the messages from the outbox.
+The leading scheduler does this for all queues. Workers do it for their own, so that delays and
+retries go on while no scheduler leads. If a process dies while it publishes, the scheduler sends
+the messages from the outbox.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ BATCH = 500
 PUBLISH_TIMEOUT = 4.0
 """Seconds to wait for the broker; after five, a scheduler may send the messages from the outbox."""
 RECHECK = 600.0
-"""Seconds after which all cancellations are applied again: a call may fail just as it is cancelled."""
+"""Seconds after which all cancellations are applied again.
+
+A call may fail just as it is cancelled.
+"""
 
 
 class Dispatcher:
@@ -35,10 +39,12 @@ class Dispatcher:
         """The monotonic time of the next attempt at each queue that has refused messages."""
 
     def run(self, queues: Collection[str] | None = None, *, overdue: float = 0.0) -> float:
-        """Publish a batch of due messages for these queues, or for all; return the seconds until the next call.
+        """Publish a batch of due messages for these queues, or for all.
 
-        Nothing is published unless a timer has been due for `overdue` seconds. Without timers the result is
-        infinite.
+        Returns the seconds until the next call.
+
+        Nothing is published unless a timer has been due for `overdue` seconds. Without timers the
+        result is infinite.
 
         Raises:
             BrokerUnavailable: the messages are still due.
@@ -74,7 +80,8 @@ class Dispatcher:
             raise
         reach("timer.published")
         sent = [timer for timer in fired if timer.message.id not in reasons]
-        # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or renamed.
+        # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or
+        # renamed.
         refused = [timer for timer in fired if reasons.get(timer.message.id) in FULL]
         control.store.timers.record_sent(sent, refused)
         again_at = control.clock.monotonic() + FULL_PAUSE
@@ -82,7 +89,10 @@ class Dispatcher:
 
 
 class CancelledTimers:
-    """Returns cancelled calls that are delayed or held to their queues, where they end like any queued call."""
+    """Returns cancelled calls that are delayed or held to their queues.
+
+    There they end like any queued call.
+    """
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -92,7 +102,7 @@ class CancelledTimers:
         self._recheck_at = 0.0
 
     def run(self, revision: int) -> int:
-        """Apply new cancellations, each of which changes the revision; return the number of calls."""
+        """Apply new cancellations, each of which changes the revision; return how many calls."""
         store = self._control.store
         now = self._control.clock.monotonic()
         if now >= self._recheck_at:

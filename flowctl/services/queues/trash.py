@@ -1,8 +1,10 @@
-"""The trash: purged messages are kept in a separate queue for a day, and can be restored in their order.
+"""The trash: purged messages are kept in a separate queue for a day.
 
-The record of a trash queue is written before the first message moves, and deleted after the last one is
-restored, so an interrupted operation can be completed. A message is confirmed in the target before it is
-removed from the source: after an interruption it may be in both, but is never lost.
+They can be restored in their order.
+
+The record of a trash queue is written before the first message moves, and deleted after the last
+one is restored, so an interrupted operation can be completed. A message is confirmed in the target
+before it is removed from the source: after an interruption it may be in both, but is never lost.
 """
 
 from __future__ import annotations
@@ -89,8 +91,8 @@ def _forget(control: Control, queue: str) -> None:
 
 def list_trash(control: Control, network: str = "") -> list[QueueRow]:
     """Return the queues of purged messages, oldest first, with what they hold."""
-    found = _trash_of(control, scope(control, network))
-    depths = backlog.depths(control, [trash.queue for trash in found])
+    records = _trash_of(control, scope(control, network))
+    depths = backlog.depths(control, [trash.queue for trash in records])
     return [
         QueueRow(
             trash.queue,
@@ -101,14 +103,14 @@ def list_trash(control: Control, network: str = "") -> list[QueueRow]:
             depth.unacked,
             delayed=depth.delayed,
         )
-        for trash in found
+        for trash in records
     ]
 
 
 def _trash_of(control: Control, network: str) -> list[Trash]:
-    found = control.store.journal.trash()
+    records = control.store.journal.trash()
     return [
-        trash for trash in found if not network or trash.origin.startswith(queue_prefix(network))
+        trash for trash in records if not network or trash.origin.startswith(queue_prefix(network))
     ]
 
 
@@ -116,10 +118,10 @@ def empty(control: Control) -> int:
     """Delete the trash of the selected network, or all, for good; return how many queues it was."""
     network = scope(control)
     control.may_write(Right.OPERATE, *([network] if network else control.limits()))
-    found = _trash_of(control, network)
-    change_log.check_locks(control, (f"queue/{trash.origin}" for trash in found))
+    records = _trash_of(control, network)
+    change_log.check_locks(control, (f"queue/{trash.origin}" for trash in records))
     number = change_log.note(control, "empty", "flowctl queue trash --empty", (), "")
-    count = _delete(control, found)
+    count = _delete(control, records)
     control.store.journal.record_result(number, f"{plural(count, 'queue')} of trash")
     return count
 
@@ -129,8 +131,8 @@ def expire(control: Control, before: datetime | None) -> int:
     return _delete(control, control.store.journal.trash(before))
 
 
-def _delete(control: Control, found: Sequence[Trash]) -> int:
-    names = [trash.queue for trash in found]
+def _delete(control: Control, records: Sequence[Trash]) -> int:
+    names = [trash.queue for trash in records]
     if not names:
         return 0
     try:

@@ -1,7 +1,10 @@
-"""Ends the calls whose messages no worker will receive, so that all that wait for them learn the reason.
+"""Ends the calls whose messages no worker will receive.
 
-Whoever removes messages at the broker calls this; for accounts that may only publish, that is the scheduler.
-It also finds the messages that expired or lost their consumer (`schedulerd/queues/unrun_calls.py`).
+Whatever waits for such a call then gets the reason.
+
+Whoever removes messages at the broker calls this; for accounts that may only publish, that is the
+scheduler. It also finds the messages that expired or lost their consumer
+(`schedulerd/queues/unrun_calls.py`).
 """
 
 from __future__ import annotations
@@ -73,7 +76,10 @@ def end_orphaned(control: Control, queue: QueueName, pages: Iterable[Sequence[Me
 
 
 def end_cancelled(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
-    """End the cancelled calls among these messages, which stay in their queue until a worker drops them."""
+    """End the cancelled calls among these messages.
+
+    The messages stay in their queue until a worker drops them.
+    """
     for page in pages:
         cancelled = cancelled_ids(control, network_of(queue), page)
         if chosen := [message for message in page if message.id in cancelled]:
@@ -102,18 +108,26 @@ def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Me
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
     ends = {
         call.id: given_up(
-            letter, replace(call, **present), destinations.of(present_origin(letter.origin)), socket,
-            destinations.plugs, has_fired=call.id in fired, passed=passed[call.id].count,
+            letter,
+            replace(call, **present),
+            destinations.of(present_origin(letter.origin)),
+            socket,
+            destinations.plugs,
+            has_fired=call.id in fired,
+            passed=passed[call.id].count,
         )
         for call, letter in letters
         if call.id not in cancelled
-    }  # fmt: skip
+    }
     traffic.unrun_calls.give_up(ends)
     _publish(control, [sent for after in ends.values() for sent in after.outgoing], ())
 
 
 def end_overdue_values(control: Control, socket: Socket) -> float:
-    """End a batch of the values whose join has timed out; return the seconds until the next ones are due."""
+    """End a batch of the values whose join has timed out.
+
+    Returns the seconds until the next ones are due.
+    """
     timeout = socket.spec.join.timeout
     now = control.clock.now()
     first = control.store.traffic.joins.first_values(queue_of(socket.network, socket.name), BATCH)
@@ -130,14 +144,17 @@ def end_values(control: Control, socket: Socket, calls: Sequence[str]) -> Conseq
     destinations = _Destinations(control, socket.network)
     socket = destinations.sockets.get(socket.name, socket)  # with the parameters of its task
     end = partial(
-        timed_out, destination=destinations.of(socket.queue), join=socket.spec.join,
-        needed=required_inputs(socket, destinations.plugs), at=control.clock.now(),
-    )  # fmt: skip
+        timed_out,
+        destination=destinations.of(socket.queue),
+        join=socket.spec.join,
+        needed=required_inputs(socket, destinations.plugs),
+        at=control.clock.now(),
+    )
     return control.store.traffic.unrun_calls.end_values(calls, end)
 
 
 def expire(control: Control, queue: QueueName, messages: Sequence[Message]) -> None:
-    """Make dead letters of expired messages in the queue of a socket, as a broker does after a `ttl`."""
+    """Make dead letters of expired messages in a socket's queue, as a broker does after a `ttl`."""
     dead = dead_queue(queue)
     letters = [replace(late, reason="expired", origin=queue, expires=None) for late in messages]
     control.broker.publish([Outgoing(queue=dead, message=letter) for letter in letters])
@@ -149,31 +166,31 @@ def expire(control: Control, queue: QueueName, messages: Sequence[Message]) -> N
 def _end(
     control: Control, queue: QueueName, pages: Iterable[Sequence[Message]], failure: Failure | None
 ) -> None:
+    """End the calls of these messages with a failure; None is for the broker's dead letters."""
     network = network_of(queue)
     destinations = _Destinations(control, network)
     for page in pages:
         for start in range(0, len(page), BATCH):
-            found = [
+            ending = [
                 end
                 for message in page[start : start + BATCH]
                 if (end := _reason(queue, message, failure))
             ]
-            if not found:
+            if not ending:
                 continue
-            cancelled = cancelled_ids(control, network, [message for message, _, _ in found])
+            cancelled = cancelled_ids(control, network, [message for message, _, _ in ending])
             calls = [
                 UnrunCall(
                     message=message,
                     destination=destinations.of_message(queue, origin),
                     failure=BY_USER if message.id in cancelled else reason,
                 )
-                for message, origin, reason in found
+                for message, origin, reason in ending
             ]
             try:
                 outgoing, answers = control.store.traffic.unrun_calls.end_unrun(calls)
-            except (
-                StateDenied
-            ) as error:  # an account with more rights at the broker than its role has
+            except StateDenied as error:
+                # The account has more rights at the broker than its role has.
                 log.warning(
                     "cannot record that the calls of messages in %s have ended: %s", queue, error
                 )
@@ -184,7 +201,10 @@ def _end(
 def _reason(
     queue: QueueName, message: Message, failure: Failure | None
 ) -> tuple[Message, str, Failure] | None:
-    """Return a message with the queue in which it waited and why it ended; None if a worker has ended it."""
+    """Return a message with the queue in which it waited and why it ended.
+
+    Returns None if a worker has ended it.
+    """
     if queue.endswith(DEAD):
         if message.reason not in BROKER_REASONS:
             return None
@@ -237,12 +257,19 @@ class _Destinations:
         return self._known[queue]
 
     def of_message(self, queue: str, origin: str) -> Destination:
-        """Return the destination of a message that has waited in `origin`; a dead letter belongs to its socket."""
+        """Return the destination of a message that has waited in `origin`.
+
+        A dead letter belongs to its socket.
+        """
         if not queue.endswith(DEAD):
             return self.of(origin)
-        own = queue.removesuffix(DEAD)
-        found = self.of(origin)
-        return found if queue_of(self._network, found.socket) == own else self.of(own)
+        socket_queue = queue.removesuffix(DEAD)
+        destination = self.of(origin)
+        return (
+            destination
+            if queue_of(self._network, destination.socket) == socket_queue
+            else self.of(socket_queue)
+        )
 
     def _find(self, queue: QueueName) -> Destination:
         inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)

@@ -40,7 +40,7 @@ def delete(control: Control, call_filter: CallFilter) -> int:
 
 
 def check_locks_of(control: Control, call_filter: CallFilter) -> None:
-    """Refuse a change of the calls that match a filter if another person locked the processor of one."""
+    """Refuse a change of the calls of a filter if another person locked the processor of one."""
     if control.store.flows.locks():  # of all networks: records keep former names
         check_locks(
             control,
@@ -64,30 +64,35 @@ def record(
     *,
     queues: Iterable[str] = (),
 ) -> dict[int, list[Call]]:
-    """Write an entry for each network of these calls, and return the calls by the number of their entry.
+    """Write an entry for each network of these calls.
 
-    It names the `subject`, such as `run/ID`, or else the first calls; and those of `queues` in its network.
+    Returns the calls by the number of their entry.
+
+    An entry names the `subject`, such as `run/ID`, or else the first calls; and those of
+    `queues` in its network.
 
     Raises:
         Refused: another person locked the processor of one.
     """
     numbers = {}
-    for network, (some, processors) in (_by_network(control, calls) or {"": ([], [])}).items():
-        named = [subject] if subject else [f"call/{call.id}" for call in some[:MOST_NAMED]]
+    by_network = _by_network(control, calls) or {"": ([], [])}
+    for network, (group, processors) in by_network.items():
+        named = [subject] if subject else [f"call/{call.id}" for call in group[:MOST_NAMED]]
         changed = [f"queue/{name}" for name in queues if name.startswith(queue_prefix(network))]
         objects = (*named, *processors, *changed)
-        numbers[change_log.note(control, action, command, objects, result, network=network)] = some
+        number = change_log.note(control, action, command, objects, result, network=network)
+        numbers[number] = group
     return numbers
 
 
 def _by_network(control: Control, calls: Sequence[Call]) -> dict[str, tuple[list[Call], list[str]]]:
     """Return calls and their processors (`processor/NAME`) by network, under the present names."""
-    found: dict[str, tuple[list[Call], list[str]]] = {}
+    by_network: dict[str, tuple[list[Call], list[str]]] = {}
     present = renamed_queues.present_sockets(control, calls)
     for call in calls:
         network, socket = present[call.id]
-        some, processors = found.setdefault(network, ([], []))
-        some.append(call)
+        group, processors = by_network.setdefault(network, ([], []))
+        group.append(call)
         if (processor := f"processor/{processor_of(socket)}") not in processors:
             processors.append(processor)
-    return found
+    return by_network

@@ -25,26 +25,27 @@ def links(control: Control, found: Sequence[Call]) -> list[tagged_calls.Link]:
     return tagged_calls.descent(found, joined, _gathering_calls(control, found))
 
 
-def _gathering_calls(control: Control, found: Sequence[Call]) -> dict[str, str]:
-    """Return the `tagged_calls.gathering_calls`, also among calls that are recorded under former names."""
-    names = renamed_queues.present_sockets(control, found)
+def _gathering_calls(control: Control, run_calls: Sequence[Call]) -> dict[str, str]:
+    """Return the `tagged_calls.gathering_calls`, also among calls recorded under former names."""
+    names = renamed_queues.present_sockets(control, run_calls)
     networks = sorted({network for network, _ in names.values()})
     plugs = (plug for network in networks for plug in control.store.flows.plugs(network))
     generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
-    present = [structs.replace(call, socket=names[call.id][1]) for call in found]
+    present = [structs.replace(call, socket=names[call.id][1]) for call in run_calls]
     return tagged_calls.gathering_calls(present, generators)
 
 
 def inherit_tags(control: Control, replayed: Mapping[str, Call], socket: Socket) -> None:
     """Give new runs at a socket the tags of the runs whose calls they replay.
 
-    If a run contains several orders, each with its own value of a tag, a replay gets only the tags of its order.
+    If a run contains several orders, each with its own value of a tag, a replay gets only the tags
+    of its order.
     """
     by_run = defaultdict[RunId, dict[str, Call]](dict)
     for run_id, call in replayed.items():
         by_run[call.run_id][run_id] = call
     inherited = {
-        str(source): _tags_by_replay(control, source, some) for source, some in by_run.items()
+        str(source): _tags_by_replay(control, source, replays) for source, replays in by_run.items()
     }
     control.store.tags.copy(inherited, socket.network, socket.name)
 
@@ -52,15 +53,18 @@ def inherit_tags(control: Control, replayed: Mapping[str, Call], socket: Socket)
 def _tags_by_replay(
     control: Control, source: RunId, replayed: Mapping[str, Call]
 ) -> dict[str, dict[Tag, str]]:
-    """Return the tags of each new run with their receivers: its own first call, or the other call that has the tag."""
+    """Return the tags of each new run with their receivers.
+
+    A receiver is the first call of the new run, or the other call that has the tag.
+    """
     received = defaultdict[str, set[Tag]](set)
     receivers = control.store.tags.receivers(source)
     for tag, call_id in receivers:
         received[call_id or source].add(tag)
     earlier: Mapping[str, Sequence[str]] = {}
     if received.keys() - {source}:
-        found = control.store.traffic.calls.run(source)
-        earlier = tagged_calls.earlier_calls(links(control, found))
+        run_calls = control.store.traffic.calls.run(source)
+        earlier = tagged_calls.earlier_calls(links(control, run_calls))
     of_others = {} if tagged_calls.has_several_values(receivers) else dict(receivers)
     inherited = {}
     for run_id, call in replayed.items():
@@ -70,9 +74,11 @@ def _tags_by_replay(
 
 
 def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -> list[str]:
-    """Return the other values of the tags in a selector to which some of the selected calls belong."""
+    """Return the other values of a selector's tags to which some of the selected calls belong."""
+    if not selector:
+        return []
     by_run = defaultdict[RunId, set[str]](set)
-    for call in selected if selector else ():
+    for call in selected:
         by_run[call.run_id].add(call.id)
     others: set[str] = set()
     for run_id, ids in by_run.items():

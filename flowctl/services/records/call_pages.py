@@ -1,4 +1,6 @@
-"""Recorded calls and runs, read page by page; each page starts after the last row of the previous one.
+"""Recorded calls and runs, read page by page.
+
+Each page starts after the last row of the previous one.
 
 No row is repeated or skipped while calls arrive, and only one page is kept in memory.
 """
@@ -30,11 +32,11 @@ _LATE = timedelta(minutes=1)
 def pages(control: Control, call_filter: CallFilter) -> Iterator[list[Call]]:
     """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
     call_filter = replace(call_filter, limit=ROWS)
-    found, place = control.store.traffic.calls.page_after(call_filter)
-    yield found
+    page, place = control.store.traffic.calls.page_after(call_filter)
+    yield page
     while place is not None:
-        found, place = control.store.traffic.calls.page_after(call_filter, place)
-        yield found
+        page, place = control.store.traffic.calls.page_after(call_filter, place)
+        yield page
 
 
 def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
@@ -52,15 +54,18 @@ def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
 def runs(
     control: Control, network: str = "", *, far: int = 0, having: CallFilter = _ANY
 ) -> Iterator[RunRow]:
-    """Yield the runs `having` such a call, the one of the newest first; `far` limits how many calls are read."""
+    """Yield the runs `having` such a call, that of the newest call first.
+
+    `far` limits how many calls are read.
+    """
     final_before = control.clock.now() - _LATE
     to_come: dict[str, int] = {}
     """How many calls of each run that was yielded are still to be read."""
-    seen = 0
-    for found in pages(control, replace(having, network=network)):
-        unknown = {call.run_id for call in found} - to_come.keys()
+    calls_read = 0
+    for page in pages(control, replace(having, network=network)):
+        unknown = {call.run_id for call in page} - to_come.keys()
         totals = {run.id: run for run in control.store.traffic.calls.run_totals(list(unknown))}
-        for call in found:
+        for call in page:
             if call.run_id not in to_come:
                 if call.run_id not in totals:  # its calls were deleted meanwhile
                     continue
@@ -69,8 +74,8 @@ def runs(
             to_come[call.run_id] -= 1
             if to_come[call.run_id] <= 0 and call.received_at and call.received_at < final_before:
                 del to_come[call.run_id]
-        seen += len(found)
-        if 0 < far <= seen:
+        calls_read += len(page)
+        if 0 < far <= calls_read:
             return
 
 
@@ -83,8 +88,8 @@ _C = TypeVar("_C", bound=_HasId)
 
 
 def by_input_size(control: Control, calls: Sequence[_C], most: int) -> Iterator[Sequence[_C]]:
-    """Yield calls in batches of at most `most`; a batch is shorter if its recorded inputs are large."""
+    """Yield calls in batches of at most `most`, or fewer if their recorded inputs are large."""
     for start in range(0, len(calls), most):
-        some = calls[start : start + most]
-        for part in control.store.traffic.calls.input_batches([call.id for call in some]):
-            yield some[part]
+        batch = calls[start : start + most]
+        for part in control.store.traffic.calls.input_batches([call.id for call in batch]):
+            yield batch[part]

@@ -38,22 +38,24 @@ def selecting(
         InvalidInput: a tag or the version is malformed.
         NotFound: the version names no network or processor.
     """
-    found = base if tagged in (None, "") else replace(base, tags=selector(tagged))
+    call_filter = base if tagged in (None, "") else replace(base, tags=selector(tagged))
     if not ran_by:
-        return found
+        return call_filter
     version, names = resolve_version(control, ran_by)
-    return replace(found, version=version, ran_by=names)
+    return replace(call_filter, version=version, ran_by=names)
 
 
 def run_ids(control: Control, call_filter: CallFilter, limit: int) -> list[RunId]:
-    """Return the newest runs that the selectors of a filter match; by tags alone, also those without a record.
+    """Return the newest runs that the selectors of a filter match.
+
+    With tags alone, runs without a record are included.
 
     Raises:
         NotFound: there is none.
     """
     if call_filter.version:
-        found = call_pages.runs(control, scope(control), having=call_filter)
-        ids = [RunId(run.id) for run in islice(found, limit)]
+        runs = call_pages.runs(control, scope(control), having=call_filter)
+        ids = [RunId(run.id) for run in islice(runs, limit)]
     else:
         ids = tags.runs(control, call_filter.tags, limit)
     if not ids:
@@ -68,23 +70,29 @@ def no_match(control: Control, call_filter: CallFilter) -> NotFound:
         account = control.store.accounts.cached
         network = scope(control)
         remedy = _HIDDEN_TAGS if account and account.hides_payloads else _UNKNOWN_TAG
-        message = f'no run matches "{text}"' + f" in network {network}" * bool(network)
+        message = f'no run matches "{text}"'
+        if network:
+            message += f" in network {network}"
         return NotFound("run", text, message=message, remedy=remedy)
     name = f"@{call_filter.version}"
     known = control.store.traffic.calls.versions(CallFilter(ran_by=call_filter.ran_by))
     if call_filter.version in known:
         remedy = "it ran other calls; remove a filter"
     elif listed := ", ".join(f"@{number}" for number in known[-10:] if number):
-        remedy = f"its recorded calls have {listed}; a version that did not change it, or only scaled it, runs none"
+        remedy = (
+            f"its recorded calls have {listed}; a version that did not change it, "
+            "or only scaled it, runs none"
+        )
     else:
         remedy = "check the name: flowctl ls calls"
     return NotFound("call", name, message=f"version {name} ran no such call", remedy=remedy)
 
 
 def resolve_version(control: Control, text: str) -> tuple[int, tuple[tuple[str, str], ...]]:
-    """Return the number of a version, and each network and processor under which its calls are recorded.
+    """Return the number of a version, and the networks and processors in its calls' records.
 
-    These are its own name, those of its copies, and their former names. `shop@7` stands for all processors.
+    These are its own name, those of its copies, and their former names. `shop@7` stands for all
+    processors.
     """
     from flowctl.services.networks import renamed_queues  # most listings do not need it
 
@@ -92,14 +100,14 @@ def resolve_version(control: Control, text: str) -> tuple[int, tuple[tuple[str, 
     network, processor, number = _address(control, text, every)
     assert number is not None
     names = {(network, processor)} if processor else set()
-    for item in every:
-        original = item.spec.original
-        if item.network == network and (original.user if original else "") == processor:
-            names.add((network, item.name))
+    for candidate in every:
+        original = candidate.spec.original
+        if candidate.network == network and (original.user if original else "") == processor:
+            names.add((network, candidate.name))
     while copies := {
-        (item.network, item.name)
-        for item in every
-        if (original := item.spec.original) and (original.network, original.name) in names
+        (candidate.network, candidate.name)
+        for candidate in every
+        if (original := candidate.spec.original) and (original.network, original.name) in names
     }.difference(names):
         names |= copies
     names |= renamed_queues.former_processors(control, names, every)
@@ -114,9 +122,9 @@ def _address(control: Control, text: str, every: list[Processor]) -> VersionAddr
         raise InvalidInput(
             f'invalid version "{text}"', remedy="write NETWORK/PROCESSOR@NUMBER: shop/price@7"
         )
-    if "/" not in name and all(item.network != name for item in every):
-        found = control.store.flows.processor(name, control.settings.network)
-        return versions.VersionAddress(found.network, found.name, int(number))
+    if "/" not in name and all(candidate.network != name for candidate in every):
+        processor = control.store.flows.processor(name, control.settings.network)
+        return versions.VersionAddress(processor.network, processor.name, int(number))
     place = versions.address(control, text)
     if not place.processor:
         control.store.flows.network(place.network)

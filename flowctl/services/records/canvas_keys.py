@@ -1,6 +1,9 @@
-"""Reports a composition or canvas whose key belongs to other work: those of a network share their keys.
+"""Reports a composition or canvas whose key belongs to other work.
 
-A scope of its own cannot be derived from a tree, because the tree may depend on the data of the send.
+The compositions and canvases of a network share their keys.
+
+A scope of its own cannot be derived from a tree, because the tree may depend on the data of the
+send.
 """
 
 from __future__ import annotations
@@ -26,33 +29,39 @@ from flowctl.text.formatting import first_of
 
 
 def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
-    """Return whether no earlier send with this ID calls other sockets; warn if only one has further steps.
+    """Return whether no earlier send with this ID calls other sockets.
 
-    Such a send may be a repeat: its list may have shrunk, or records of the earlier one may be missing.
+    Warns if only one of the two sends has further steps.
+
+    Such a send may be a repeat: its list may have shrunk, or records of the earlier one may be
+    missing.
 
     Raises:
         Refused: each has a step that the other lacks.
     """
-    own: set[str] = {socket.queue for socket in sockets}
-    earlier = own
+    current: set[str] = {socket.queue for socket in sockets}
+    earlier = current
     with suppress(StateDenied):  # an account that may only call
         if control.store.traffic.calls.find([call_id]):
             earlier = _queues_of_steps(control, call_id)
-    if earlier == own:
+    if earlier == current:
         return True
     tasks = (
         first_of(sorted(socket_of(QueueName(name)) for name in earlier)) if earlier else "no task"
     )
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
     remedy = "all compositions and canvases of a network share their keys; name the work in the key"
-    if earlier - own and own - earlier:
+    if earlier - current and current - earlier:
         raise Refused(message, remedy=remedy)
     send_warnings.warn(f"{message}; {remedy}")
     return False
 
 
 def _queues_of_steps(control: Control, call_id: CallId) -> set[str]:
-    """Return the present queues of the steps of a canvas: from its tree while it is open, then from its records."""
+    """Return the present queues of the steps of a canvas.
+
+    They are read from its tree while it is open, then from its records.
+    """
     history = control.store.renaming.history()
     for canvas in control.store.traffic.canvases.find([call_id]):
         names = {node.socket for _, node in nodes(canvas.program) if isinstance(node, Step)}

@@ -27,10 +27,10 @@ def batches_after(
     newest = events.mark()
     until = clock.monotonic() + LONGEST
     while newest > mark:
-        found = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
-        yield from found
-        mark = found[-1][0] if found else mark
-        if len(found) < PAGE:
+        page = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
+        yield from page
+        mark = page[-1][0] if page else mark
+        if len(page) < PAGE:
             break
         if clock.monotonic() >= until:
             return

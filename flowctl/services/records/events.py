@@ -33,8 +33,8 @@ def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]
 
 def latest_data(control: Control, call_id: str) -> Any:
     """Return the last value that a call emitted on the channel `data`; None if there is none."""
-    found = control.store.events.list("call", call_id, limit=1, newest=True, action="data")
-    return json.loads(found[0].note).get("data") if found else None
+    recorded = control.store.events.list("call", call_id, limit=1, newest=True, action="data")
+    return json.loads(recorded[0].note).get("data") if recorded else None
 
 
 def dropped_sends(control: Control, call_id: str) -> list[DroppedSends]:
@@ -54,9 +54,9 @@ def pages(control: Control, which: EventQuery, rows: int = 500) -> Iterator[Sequ
     """Yield all present events in pages, oldest first."""
     end = max((event.id for event in newest(control, which, 1)), default=0)
     last = 0
-    while last < end and (found := after(control, which, last, rows)):
-        last = found[-1].id
-        yield [event for event in found if event.id <= end]
+    while last < end and (page := after(control, which, last, rows)):
+        last = page[-1].id
+        yield [event for event in page if event.id <= end]
 
 
 def _list_events(control: Control, which: EventQuery, **page: Any) -> list[Event]:

@@ -17,7 +17,10 @@ TIMEOUT = 2.0
 
 
 def latest_ids(control: Control, network: str, key: str, ids: Sequence[CallId]) -> list[CallId]:
-    """Return the IDs that a key gives to calls now, from its first ones; `errors rm` may have freed the key."""
+    """Return the IDs that a key gives to calls now, from its first ones.
+
+    `errors rm` may have freed the key.
+    """
     present = {id_: id_ for id_ in ids}
     if key:
         with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
@@ -32,7 +35,9 @@ def ids_of_send(
     positions: Iterable[int],
     scope: str = "",
 ) -> list[CallId]:
-    """Return the IDs of the calls at these positions of a send; `scope` replaces that of the socket's keys.
+    """Return the IDs of the calls at these positions of a send.
+
+    `scope` replaces the scope of the socket's keys.
 
     A key whose call was cancelled before it started gets a new call.
     """

@@ -1,6 +1,7 @@
 """Warns a sender who has used a key again with other arguments.
 
-Workers report what no sender can see: in an outage of the database, and for accounts with hidden payloads.
+Workers report what no sender can see: in an outage of the database, and for accounts with hidden
+payloads.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _BY_POSITION = (
 
 
 def check(control: Control, network: str, sent: Fingerprints, *, delay: float = 0.0) -> None:
-    """Record the inputs of a send that was accepted, and warn of those that differ from the first ones."""
+    """Record the inputs of an accepted send, and warn of those that differ from the first ones."""
     first: Fingerprints = {}
     # An error would make the sender believe that nothing was sent.
     with suppress(FlowError), within(keys.TIMEOUT):

@@ -1,7 +1,7 @@
 """Deletes old records in small batches, which do not block other transactions.
 
-The retention time of each kind is set by a user (`flowctl gc --keep`), else by an option of the leading
-scheduler, else it is the default. It is stored in the state database.
+The retention time of each kind is set by a user (`flowctl gc --keep`), else by an option of the
+leading scheduler, else it is the default. It is stored in the state database.
 """
 
 from __future__ import annotations
@@ -56,7 +56,10 @@ def ends_keys_early(control: Control, kind: str, seconds: float) -> bool:
 
 
 def follow(control: Control, configured: Mapping[str, float]) -> list[Age]:
-    """Store the options of the scheduler, and return the times in effect; those of users have priority."""
+    """Store the options of the scheduler, and return the times in effect.
+
+    The times that users have set have priority.
+    """
     held = {age.kind: age for age in control.store.retention.ages()}
     news = {
         kind: seconds
@@ -128,10 +131,11 @@ def collect(
 ) -> list[Collected]:
     """Delete old records; calls that remain at `deadline` (monotonic) are deleted the next time.
 
-    The scheduler does this also in read-only mode, and only it deletes cancellations as well: operators may not.
+    The scheduler does this also in read-only mode, and only it deletes cancellations as well:
+    operators may not.
     """
     now = control.clock.now()
-    found: list[Collected] = []
+    collected: list[Collected] = []
     for age in ages:
         before = _before(now, age)
         if age.kind == "calls":
@@ -139,15 +143,16 @@ def collect(
         else:
             count = _remove(control, age.kind, before, network)
         count += control.store.retention.expire(age.kind, before, network)
-        found.append(_collection_row(age, count))
-    return found
+        collected.append(_collection_row(age, count))
+    return collected
 
 
 def collect_now(control: Control, selected: Sequence[Age], network: str = "") -> list[Collected]:
     """Delete old records for a user, and write an entry into the history if there were any.
 
     Raises:
-        Refused: they include calls or messages that have not expired, and that another person locked.
+        Refused: they include calls or messages that have not expired, and that another person
+            locked.
     """
     control.refuse_readonly()
     now = control.clock.now()
@@ -164,18 +169,19 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
             call_changes.check_locks_of(control, older)
         elif age.kind == "trash":
             thrown = control.store.journal.trash(_before(now, age))
-            change_log.check_locks(control, (f"queue/{item.origin}" for item in thrown))
-    found = collect(control, [age for age in selected if age.kind != VALUES], network)
-    # For a user, all unused values go at once: their retention time only spreads the work of the scheduler.
-    found += [
+            change_log.check_locks(control, (f"queue/{record.origin}" for record in thrown))
+    collected = collect(control, [age for age in selected if age.kind != VALUES], network)
+    # For a user, all unused values go at once: their retention time only spreads the work of the
+    # scheduler.
+    collected += [
         _collection_row(age, collection.collect_now(control))
         for age in selected
         if age.kind == VALUES
     ]
-    if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in found if part.count):
+    if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in collected if part.count):
         result = f"old records deleted ({counts})"
         change_log.note(control, "gc", "flowctl gc", (), result, network=network)
-    return found
+    return collected
 
 
 def release_space(control: Control) -> int:
@@ -198,10 +204,11 @@ def _count_older(control: Control, kind: str, before: datetime, network: str) ->
 
 
 def _dead_letter_sockets(control: Control, before: datetime, network: str) -> DeadLetterSockets:
-    """Return the sockets, as they are recorded, whose older failed calls have or may have dead letters.
+    """Return the sockets, as recorded, whose older failed calls have or may have dead letters.
 
-    With RabbitMQ a queue seems empty while it is read. So an empty queue rules dead letters out only for a socket
-    with an error plug, whose failures seldom become dead letters, and for a removed one.
+    With RabbitMQ a queue seems empty while it is read. So an empty queue rules dead letters out
+    only for a socket with an error plug, whose failures seldom become dead letters, and for a
+    removed one.
     """
     older = CallFilter(network=network, status=(CallStatus.FAILED,), until=before)
     if not (
@@ -214,11 +221,11 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
     removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
     doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
-    seen = _with_dead_letters(control, sockets)
-    possible = seen | (sockets - doubtful)
+    with_letters = _with_dead_letters(control, sockets)
+    possible = with_letters | (sockets - doubtful)
     names = [(queue_of(call.network, call.socket), places[call.id]) for call in calls]
     return DeadLetterSockets(
-        seen=frozenset(name for name, place in names if place in seen),
+        seen=frozenset(name for name, place in names if place in with_letters),
         possible=frozenset(name for name, place in names if place in possible),
     )
 
@@ -226,7 +233,10 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
 def _with_dead_letters(
     control: Control, sockets: set[tuple[str, SocketName]]
 ) -> set[tuple[str, SocketName]]:
-    """Return the sockets whose queue of dead letters is not empty; all if the broker does not report it."""
+    """Return the sockets whose queue of dead letters is not empty.
+
+    If the broker does not report that, all of them are returned.
+    """
     dead = {dead_queue(queue_of(*place)): place for place in sockets}
     try:
         depths = backlog.due_depths(control, dead)
@@ -283,7 +293,10 @@ def _remove_calls(
 
 
 def _remove_unused_tags(control: Control, before: datetime, network: str) -> None:
-    """Delete the tags of runs that have left no record; other tags are deleted with the last call of their run."""
+    """Delete the tags of runs that have left no record.
+
+    Other tags are deleted with the last call of their run.
+    """
     store = control.store
     if not store.tags.has_older(before):
         return

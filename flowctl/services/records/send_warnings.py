@@ -1,4 +1,7 @@
-"""Where the warnings about a send go: to the `warnings` of Python, unless an interface shows them itself."""
+"""Where the warnings about a send go.
+
+They go to the `warnings` of Python, unless an interface shows them itself.
+"""
 
 from __future__ import annotations
 

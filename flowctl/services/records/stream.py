@@ -35,7 +35,7 @@ class EventFilter(Struct, frozen=True, kw_only=True):
     def takes(self, document: EventDocument) -> bool:
         """Return whether a document matches."""
         exact = (("processor", self.processor), ("run", self.run), ("kind", self.kind))
-        if any(word and document.get(key) != word for key, word in exact):
+        if any(required and document.get(key) != required for key, required in exact):
             return False
         name = str(document["name"])
         return name.startswith(self.name) and is_on(document, self.channels)
@@ -70,14 +70,14 @@ def read(
     after = control.store.events.relocate(after)
     begin = after._replace(id=after.id - 1) if after.nth else after
     network = scope(control, event_filter.network)
-    found = control.store.events.stream(begin, network=network, limit=limit)
+    events = control.store.events.stream(begin, network=network, limit=limit)
     selected = [
         (place, document)
-        for mark, event in found
+        for mark, event in events
         for place, document in documents(mark, event)
         if place > after and event_filter.takes(document)
     ]
-    return selected, found[-1][0] if found else after
+    return selected, events[-1][0] if events else after
 
 
 def newest(
@@ -85,14 +85,14 @@ def newest(
 ) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
     """Return the newest documents, oldest first, and the mark to continue from."""
     network = scope(control, event_filter.network)
-    found = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
+    events = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
     selected = [
         (place, document)
-        for mark, event in found
+        for mark, event in events
         for place, document in documents(mark, event)
         if event_filter.takes(document)
     ]
-    return selected[-limit:], found[-1][0] if found else Mark()
+    return selected[-limit:], events[-1][0] if events else Mark()
 
 
 def begin(control: Control, since: datetime | None) -> Mark:
@@ -105,8 +105,8 @@ def follow(
 ) -> Iterator[Sequence[EventDocument]]:
     """Yield the documents after a mark as they arrive, without end."""
     for _ in poll(_PAUSE):
-        found, after = read(control, after, event_filter)
-        while found:
-            yield [document for _, document in found]
-            found, after = read(control, after, event_filter)
+        batch, after = read(control, after, event_filter)
+        while batch:
+            yield [document for _, document in batch]
+            batch, after = read(control, after, event_filter)
         yield []

@@ -44,10 +44,12 @@ def recording(
     delay: float,
     has_reply: Callable[[], object] | None,
 ) -> Iterator[Sequence[Message]]:
-    """Record the tags of messages, so that their runs are found while they wait; yield the messages to send.
+    """Record the tags of messages, so that their runs are found while they wait.
 
-    A single message keeps its tags for its worker, so that its sender need not wait for the disk a second time.
-    Several messages keep them only if the database is unavailable.
+    Yields the messages to send.
+
+    A single message keeps its tags for its worker, so that its sender need not wait for the disk a
+    second time. Several messages keep them only if the database is unavailable.
     """
     at = control.clock.now() + timedelta(seconds=delay)
     tags = control.store.tags
@@ -74,23 +76,26 @@ def recording(
         raise
 
 
-def _with_inputs(control: Control, socket: Socket, made: Sequence[Message]) -> set[str]:
-    """Return the messages whose sender records the tags of their inputs; a worker does it for the others."""
+def _with_inputs(control: Control, socket: Socket, messages: Sequence[Message]) -> set[str]:
+    """Return the messages whose sender records the tags of their inputs.
+
+    A worker does it for the others.
+    """
     account = control.store.accounts.cached
     is_limited = account and (account.hides_payloads or account.role is Role.CALLER)
     if is_limited or not socket.spec.tags:
         return set()
     # A repeated key may have another input, which does not run.
-    keyed = [message.run_id for message in made if message.keyed]
+    keyed = [message.run_id for message in messages if message.keyed]
     known = control.store.tags.known_runs(keyed) if keyed else ()
-    return {message.id for message in made if message.run_id not in known}
+    return {message.id for message in messages if message.run_id not in known}
 
 
-def _rows(socket: Socket, made: Sequence[Message], with_inputs: set[str]) -> list[TagRow]:
+def _rows(socket: Socket, messages: Sequence[Message], with_inputs: set[str]) -> list[TagRow]:
     place = socket.network, socket.name
-    rows = [row for message in made if message.tags for row in given_rows(message, *place)]
+    rows = [row for message in messages if message.tags for row in given_rows(message, *place)]
     arguments = socket.task.arguments if socket.task else ()
-    inputs = [(message, message) for message in made if message.id in with_inputs]
+    inputs = [(message, message) for message in messages if message.id in with_inputs]
     return rows + input_rows(socket, inputs, arguments)
 
 
@@ -111,18 +116,19 @@ def matches(
 ) -> list[Match]:
     """Return the newest matches of a selector in the selected network, or in all.
 
-    If the database has none for a single value, `in_queues` searches them for a message with that key.
+    If the database has none for a single value, `in_queues` searches them for a message with that
+    key.
     """
     if not selector:
         return []
     network = scope(control)
-    found = control.store.tags.matches(selector, network, limit)
-    if found or not in_queues or len(selector) > 1 or split_term(selector[0])[0]:
-        return found
+    matched = control.store.tags.matches(selector, network, limit)
+    if matched or not in_queues or len(selector) > 1 or split_term(selector[0])[0]:
+        return matched
     with suppress(Denied, Unavailable):
-        found = list(_queued_keys(control, selector[0], network))
+        matched = list(_queued_keys(control, selector[0], network))
     # A worker may have taken the message meanwhile.
-    return found[:limit] or control.store.tags.matches(selector, network, limit)
+    return matched[:limit] or control.store.tags.matches(selector, network, limit)
 
 
 def _queued_keys(control: Control, key: str, network: str) -> Iterator[Match]:

@@ -56,23 +56,23 @@ def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundR
 
 def describe(control: Control, match: Match) -> FoundRun:
     """Return a run with its tags and the places of its calls that have not finished."""
-    found = _calls_of(control, match.run_id)
-    places = [*_places(control, found)] if found else [_unrecorded(control, match)]
+    run_calls = _calls_of(control, match.run_id)
+    places = [*_places(control, run_calls)] if run_calls else [_unrecorded(control, match)]
     if not places:
-        last = max(without_relays(found), key=lambda call: call.finished_at or match.at)
+        last = max(without_relays(run_calls), key=lambda call: call.finished_at or match.at)
         is_superseded = last.status is CallStatus.SUPERSEDED
         places = [_place(RunStatus.DONE, last, "a later call ran instead" if is_superseded else "")]
-    places = _with_present_names(control, places, found)
+    places = _with_present_names(control, places, run_calls)
     places.sort(key=lambda place: [*RunStatus].index(place.status))
-    own = [call for call in found if call.run_id == match.run_id]
-    first = next((call for call in own if not call.parent), None)
+    of_run = [call for call in run_calls if call.run_id == match.run_id]
+    first = next((call for call in of_run if not call.parent), None)
     return FoundRun(
         id=match.run_id,
         network=first.network if first else match.network,
         socket=first.socket if first else match.socket,
         began_at=(first and first.sent_at)
         or (match.at if match.at <= control.clock.now() else None),
-        calls=len(without_relays(own)),
+        calls=len(without_relays(of_run)),
         status=places[0].status,
         places=tuple(places),
         tags=tuple(tags.of_run(control, match.run_id)),
@@ -81,11 +81,11 @@ def describe(control: Control, match: Match) -> FoundRun:
 
 
 def _with_present_names(
-    control: Control, places: Sequence[RunPlace], found: Sequence[Call]
+    control: Control, places: Sequence[RunPlace], run_calls: Sequence[Call]
 ) -> list[RunPlace]:
     """Return places under the names that the sockets of their calls have now."""
     present = {
-        str(id_): names for id_, names in renamed_queues.present_sockets(control, found).items()
+        str(id_): names for id_, names in renamed_queues.present_sockets(control, run_calls).items()
     }
     return [
         structs.replace(place, network=names[0], socket=names[1])
@@ -106,23 +106,24 @@ def _place(status: RunStatus, call: Call, detail: str = "") -> RunPlace:
     return RunPlace(status, call.network, call.socket, call.id, detail)
 
 
-def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
-    waiting = [call for call in found if call.status in _OPEN and not _is_canvas(call)]
+def _places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
+    """Yield the places of the calls of a run that have not finished successfully."""
+    waiting = [call for call in run_calls if call.status in _OPEN and not _is_canvas(call)]
     yield from _open_places(control, waiting)
     with within(_BROKER_TIMEOUT):
-        retries = run_progress.queued_retries(control, found)
-    if retries and control.store.traffic.cancels.are_dropped([found[0].run_id]):
+        retries = run_progress.queued_retries(control, run_calls)
+    if retries and control.store.traffic.cancels.are_dropped([run_calls[0].run_id]):
         retries = {}
     for queue in sorted(set(retries.values())):
         network, socket = split_queue(QueueName(queue))
         yield _queued(control, network, socket)
-    latest = run_progress.latest_attempts(found)
+    latest = run_progress.latest_attempts(run_calls)
     ended = [call for call in latest if call.id not in retries and call.failure != SKIPPED]
     failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
         yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
-    for call in found:
+    for call in run_calls:
         if call.failure and call.is_omitted:
             yield _place(RunStatus.PARTIAL, call, call.failure.message)
     for call in ended:
@@ -130,7 +131,7 @@ def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
         is_around_failure = bool(failed) and call.failure is None and "." not in call.socket
         if call.status is CallStatus.CANCELLED and not (call.is_omitted or is_around_failure):
             yield _place(RunStatus.CANCELLED, call, _reason(call))
-    yield from _next_places(control, found, has_open_calls=bool(waiting))
+    yield from _next_places(control, run_calls, has_open_calls=bool(waiting))
 
 
 def _is_canvas(call: Call) -> bool:
@@ -175,37 +176,43 @@ def _has_decision(control: Control, call: Call) -> bool:
 
 
 def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
-    """Return the calls whose messages are dead letters; in long queues, all that sent nothing over an error plug."""
+    """Return the calls whose messages are dead letters.
+
+    For long queues, these are all calls that sent nothing over an error plug.
+    """
     present = renamed_queues.present_sockets(control, failed)
-    found = set[str]()
+    dead_ids = set[str]()
     queues = {call.id: dead_queue(queue_of(*present[call.id])) for call in failed}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         for queue, depth in backlog.due_depths(control, set(queues.values())).items():
-            own = [call for call in failed if queues[call.id] == queue and depth.ready]
-            letters = {call.id for call in own if not call.outputs}
-            if own and depth.ready <= _SHORT_QUEUE:
+            of_queue = [call for call in failed if queues[call.id] == queue and depth.ready]
+            letters = {call.id for call in of_queue if not call.outputs}
+            if of_queue and depth.ready <= _SHORT_QUEUE:
                 with suppress(Denied):
                     control.may_read_messages(network_of(QueueName(queue)))
                     letters = {
                         letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }
-            found |= letters
-    return found
+            dead_ids |= letters
+    return dead_ids
 
 
 def _next_places(
-    control: Control, found: Sequence[Call], *, has_open_calls: bool
+    control: Control, run_calls: Sequence[Call], *, has_open_calls: bool
 ) -> Iterator[RunPlace]:
     """Yield where outputs wait, which have no record yet."""
-    canvases = [call for call in found if _is_canvas(call)]
-    places = [*_output_places(control, _without_steps(found, canvases))]
+    canvases = [call for call in run_calls if _is_canvas(call)]
+    places = [*_output_places(control, _without_steps(run_calls, canvases))]
     yield from places
     if canvases and not (places or has_open_calls):
         yield _place(RunStatus.QUEUED, canvases[-1], "its next step has not started")
 
 
-def _without_steps(found: Sequence[Call], canvases: Sequence[Call]) -> list[Call]:
-    """Return the calls of a run as if waiting canvases had no outputs: these are steps, and follow no plug."""
+def _without_steps(run_calls: Sequence[Call], canvases: Sequence[Call]) -> list[Call]:
+    """Return the calls of a run as if waiting canvases had no outputs.
+
+    Their outputs are steps, and follow no plug.
+    """
     ids = {str(call.id) for call in canvases}
     return [
         structs.replace(
@@ -213,18 +220,18 @@ def _without_steps(found: Sequence[Call], canvases: Sequence[Call]) -> list[Call
             outputs=0 if call.id in ids else call.outputs,
             parent="" if call.parent in ids else call.parent,
         )
-        for call in found
+        for call in run_calls
     ]
 
 
-def _output_places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
-    if run_progress.missing_calls(found) <= 0:
+def _output_places(control: Control, run_calls: Sequence[Call]) -> Iterator[RunPlace]:
+    if run_progress.missing_calls(run_calls) <= 0:
         return
-    if control.store.traffic.cancels.are_dropped([found[0].run_id]):
-        yield _place(RunStatus.CANCELLED, found[-1], "a user cancelled the run")
+    if control.store.traffic.cancels.are_dropped([run_calls[0].run_id]):
+        yield _place(RunStatus.CANCELLED, run_calls[-1], "a user cancelled the run")
     else:
         with within(_BROKER_TIMEOUT):
-            targets = run_progress.queued_outputs(control, found)
+            targets = run_progress.queued_outputs(control, run_calls)
         for network, socket in targets:
             yield _queued(control, network, socket)
 
@@ -245,7 +252,10 @@ def _obstacle(control: Control, network: str, socket: str) -> str:
 
 
 def _unrecorded(control: Control, match: Match) -> RunPlace:
-    """Return the place of a run whose first message no worker has recorded; queues are counted, not read."""
+    """Return the place of a run whose first message no worker has recorded.
+
+    Queues are counted, not read.
+    """
     queue = queue_of(match.network, match.socket)
     run = CallId(match.run_id)
     timer = stored_calls.timer_of(control, run)
@@ -275,5 +285,8 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
         with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
             depth = backlog.due_depths(control, [queue]).get(queue)
             if not (depth and depth.total):
-                return "not on record, and its queue is empty: a worker has just taken it, or its send failed"
+                return (
+                    "not on record, and its queue is empty: a worker has just taken it, "
+                    "or its send failed"
+                )
     return ""

@@ -1,4 +1,4 @@
-"""Gives up failed calls: deletes their dead letters, and tells the gathers and joins that wait for them."""
+"""Gives up failed calls: deletes their dead letters, and notifies waiting gathers and joins."""
 
 from __future__ import annotations
 
@@ -31,8 +31,9 @@ _Letters = dict[str, list[tuple[Call, Message]]]
 def remove(control: Control, calls: Sequence[Call]) -> int:
     """Give up failed calls, and delete their dead letters; return their number.
 
-    The only call of a run is deleted. Others are recorded as cancelled, because the state of a run follows from
-    all its records. A canvas is given up with its failed steps, which could not continue it.
+    The only call of a run is deleted. Others are recorded as cancelled, because the state of a run
+    follows from all its records. A canvas is given up with its failed steps, which could not
+    continue it.
 
     Raises:
         Refused: a gather or join waits for one whose dead letter is gone; the others are deleted.
@@ -65,15 +66,17 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
         gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
-    for number, some in numbers.items():
-        count = sum(gone[call.id] for call in some)
+    for number, group in numbers.items():
+        count = sum(gone[call.id] for call in group)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
     replays.refuse_stranded([*stranded.values()])
     return gone.total()
 
 
 def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call]) -> None:
-    """Refuse failures that tags have selected with their runs, if some belong to other values of these tags.
+    """Refuse to delete failures that belong to other values of the tags in a selector.
+
+    The tags have selected these failures together with their runs.
 
     Raises:
         Refused: they do.
@@ -87,7 +90,9 @@ def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call
 
 
 def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
-    """Record the failed calls that were not retried as cancelled, delete their dead letters, and return their IDs.
+    """Record the failed calls that were not retried as cancelled, and return their IDs.
+
+    Their dead letters are deleted.
 
     Raises:
         TimedOut: the dead letter of one has not reached its queue.
@@ -109,33 +114,38 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
 
 
 def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
-    """Keep the canvases of these failures from continuing when a removed socket or a purged message returns."""
+    """Keep the canvases of these failures from continuing.
+
+    They would continue when a removed socket or a purged message returns.
+    """
     for step in reported_failures.left_steps(control, calls):
         control.store.traffic.cancels.cancel(step.id)
 
 
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
     letters: _Letters = {}
-    for (network, name), some in replays.by_socket(control, calls).items():
+    for (network, name), group in replays.by_socket(control, calls).items():
         queue = queue_of(network, name)
-        chosen = {call.id: call for call in some}
+        chosen = {call.id: call for call in group}
         # In the order of the queue: what is at its front is found at once.
-        found = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
-        letters[queue] = [(chosen[letter.id], letter) for letter in found if letter.id in chosen]
+        queued = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
+        letters[queue] = [(chosen[letter.id], letter) for letter in queued if letter.id in chosen]
     return letters
 
 
 def _end_letters(control: Control, letters: _Letters) -> None:
     for queue, pairs in letters.items():
-        unrun_calls.give_up(
-            control, QueueName(queue), pairs
-        )  # first: only the letters have the tickets
+        # First, because only the letters have the tickets.
+        unrun_calls.give_up(control, QueueName(queue), pairs)
         for call, _ in pairs:
             backlog.forget_letter(control, dead_queue(QueueName(queue)), call.id)
 
 
 def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> set[CallId]:
-    """Let gathers and joins no longer wait for failed canvases, and return the IDs of the cancelled reports."""
+    """Let gathers and joins no longer wait for failed canvases.
+
+    Returns the IDs of the cancelled reports.
+    """
     places = renamed_queues.present_sockets(control, [call for call, _ in reports])
     for call, message in reports:
         unrun_calls.give_up(control, queue_of(*places[call.id]), [(call, message)])
@@ -150,7 +160,10 @@ def _without_failed_steps(control: Control, composing: Sequence[Call]) -> list[C
 
 
 def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Return the records of the values that only these failures have used, so that their work is not done."""
+    """Return the records of the values that only these failures have used.
+
+    The work of these values is not done.
+    """
     traffic = control.store.traffic
     firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
     ids: list[CallId] = []
@@ -169,18 +182,24 @@ def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 
 def _release_keys(control: Control, calls: Sequence[Call]) -> None:
-    """Free the keys of calls that stay on record, as their deletion would; not while a retry may do their work."""
+    """Free the keys of calls that stay on record, as their deletion would.
+
+    A key is kept while a retry may do their work.
+    """
     firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
     by_network = defaultdict[str, list[Call]](list)
     places = renamed_queues.present_sockets(control, firsts)
     for call in firsts:
         by_network[places[call.id][0]].append(call)
-    for network, some in by_network.items():
-        control.store.traffic.keys.release(network, some)
+    for network, group in by_network.items():
+        control.store.traffic.keys.release(network, group)
 
 
 def _first_attempt(control: Control, call: Call) -> Call:
-    """Return the failure that a call retries in its run, through all earlier retries; else the call itself."""
+    """Return the failure that a call retries in its run, through all earlier retries.
+
+    A call that is no retry is returned itself.
+    """
     while call.replays:
         earlier = control.store.traffic.calls.ended_calls([call.replays])
         if not earlier or earlier[0].run_id != call.run_id:
@@ -190,7 +209,10 @@ def _first_attempt(control: Control, call: Call) -> Call:
 
 
 def _cancel_connected(control: Control, calls: Sequence[Call]) -> set[CallId]:
-    """Record as cancelled the failures on which other calls of their runs depend, and return their IDs."""
+    """Record as cancelled the failures on which other calls of their runs depend.
+
+    Returns their IDs.
+    """
     retries = control.store.traffic.retries
     ids = {call.id for call in calls if call.parent or call.outputs or str(call.id) != call.run_id}
     ids |= {call.id for call in calls if call.failure and call.failure.type == INCOMPLETE}

@@ -1,4 +1,7 @@
-"""Replays all calls that a version ran, or that runs with some tags contain: first a plan, then its sends."""
+"""Replays all calls that a version ran, or that runs with some tags contain.
+
+First a plan is made; then its calls are sent.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ _WITH_INPUT = tuple(set(CallStatus) - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
 
 def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
-    """Return what followed from the calls that a filter selects, and which of them a replay would repeat.
+    """Return what followed from the calls that a filter selects, and which a replay would repeat.
 
     Raises:
         InvalidInput: it has neither tags nor a version.
@@ -66,13 +69,13 @@ def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
             f"more than {MOST_CALLS:,} calls match, the limit of one replay",
             remedy="divide them by time, with --since and --before",
         )
-    made = _Planner(control, call_filter, selected).plan()
-    if others := call_descent.other_tags(control, call_filter.tags, made.calls):
-        made.warnings.append(
+    planned = _Planner(control, call_filter, selected).plan()
+    if others := call_descent.other_tags(control, call_filter.tags, planned.calls):
+        planned.warnings.append(
             f"this also repeats the work of {first_of(others)}, which is in the same run; "
             "to repeat only one call, give its ID"
         )
-    return made
+    return planned
 
 
 class _Planner:
@@ -106,26 +109,26 @@ class _Planner:
         """By selected call and socket."""
         self._has_repeats = False
         self._keyed: dict[str, str] = {}
-        """Calls that functions sent with a key, each with the selected call that it followed from."""
+        """Calls that functions sent with a key, each with the selected call it followed from."""
         self._unfinished: dict[str, str] = {}
         """The same for those that have not ended."""
 
     def plan(self) -> ReplayPlan:
-        made = self._plan
+        planned = self._plan
         runs = list(dict.fromkeys(call.run_id for call in self._selected))
-        made.runs = len(runs)
+        planned.runs = len(runs)
         for begin in range(0, len(runs), _RUNS):
             self._follow(self._lineage(runs[begin : begin + _RUNS]))
         for skip, calls in self._obstacles():
             self._skips = dict.fromkeys((call.id for call in calls), skip) | self._skips
         for call in self._selected:
             if call.id in self._skips:
-                made.skipped[self._skips[call.id]].append(call.id)
+                planned.skipped[self._skips[call.id]].append(call.id)
             else:
-                made.calls.append(call)
+                planned.calls.append(call)
         self._add_joins()
-        made.warnings += self._warnings()
-        return made
+        planned.warnings += self._warnings()
+        return planned
 
     def _warnings(self) -> Iterator[str]:
         present = (
@@ -134,14 +137,29 @@ class _Planner:
         if self._serving and self._plan.calls:
             yield f"{present}, and would run the calls again"
         if self._serving and self._has_repeats:
-            yield f"{present}; the calls that it ran in a replay are repeated only after it is replaced"
+            yield (
+                f"{present}; the calls that it ran in a replay are repeated only "
+                "after it is replaced"
+            )
         if self._untracked:
-            yield f"successful calls of {first_of(self._untracked)} are not recorded (track), and cannot be repeated"
+            yield (
+                f"successful calls of {first_of(self._untracked)} are not recorded (track), "
+                "and cannot be repeated"
+            )
         chosen = {call.id for call in self._plan.calls}
         for calls, text in (
-            (self._keyed, "sent with a key, so not run again unless that changes; `flowctl replay ID` repeats one"),
-            (self._unfinished, "not ended yet, so run beside the new ones; `flowctl cancel ID` stops one"),
-        ):  # fmt: skip
+            (
+                self._keyed,
+                (
+                    "sent with a key, so not run again unless that changes; "
+                    "`flowctl replay ID` repeats one"
+                ),
+            ),
+            (
+                self._unfinished,
+                "not ended yet, so run beside the new ones; `flowctl cancel ID` stops one",
+            ),
+        ):
             if ids := [id_[:12] for id_, source in calls.items() if source in chosen]:
                 yield f"{plural(len(ids), 'call')} that followed ({first_of(ids)}): {text}"
 
@@ -151,10 +169,12 @@ class _Planner:
         links = dict[str, str]()
         known = set(runs)
         while runs:
-            calls += (found := self._calls.of_runs(runs))
-            values = [call.id for call in found if call.status is CallStatus.JOINED]
-            links |= (more := dict(self._control.store.traffic.joins.links(values, JOINED_BY)))
-            runs = sorted(self._calls.runs_of(list(more.values())) - known)
+            run_calls = self._calls.of_runs(runs)
+            calls += run_calls
+            values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
+            new_links = dict(self._control.store.traffic.joins.links(values, JOINED_BY))
+            links |= new_links
+            runs = sorted(self._calls.runs_of(list(new_links.values())) - known)
             known.update(runs)
         return Lineage(calls, links, self._canvases)
 
@@ -187,17 +207,17 @@ class _Planner:
                     self._joins[source, address_of(*place)] = effect
 
     def _add_joins(self) -> None:
-        """Add the values that complete the joins of new runs, and count the joins that stay incomplete."""
-        made = self._plan
-        new_runs = {call.id for call in made.calls if call.status is not CallStatus.FAILED}
+        """Add the values that complete the joins of new runs; count those that stay incomplete."""
+        planned = self._plan
+        new_runs = {call.id for call in planned.calls if call.status is not CallStatus.FAILED}
         joins = {key: effect for key, effect in self._joins.items() if key[0] in new_runs}
         values = [effect[0] for effect in joins.values() if isinstance(effect, list)]
         lost = self._calls.without_input([value.recorded_in for value in values])
         for (source, socket), effect in joins.items():
             if isinstance(effect, list) and effect[0].recorded_in not in lost:
-                made.join_values[source] += effect
+                planned.join_values[source] += effect
             else:
-                made.joins[socket] += 1
+                planned.joins[socket] += 1
 
     def _count(self, call: Call, source: str, lineage: Lineage) -> None:
         self._followers.add(call.id)
@@ -213,11 +233,14 @@ class _Planner:
         self._reached_runs.add((socket, call.run_id))
 
     def _repeated(self, lineage: Lineage) -> list[Call]:
-        """Return the calls whose work was repeated, by a plan or by ID; a queued replay has only an event."""
+        """Return the calls whose work was repeated, by a plan or by ID.
+
+        A queued replay has only an event.
+        """
         ids = list(lineage.calls)
         notes = self._calls.replay_notes(ids)
-        found = {call.replays for call in self._calls.replays(ids)}
-        found |= {id_ for id_, note in notes if note.startswith(AS_NEW_CALL)}
+        repeated_ids = {call.replays for call in self._calls.replays(ids)}
+        repeated_ids |= {id_ for id_, note in notes if note.startswith(AS_NEW_CALL)}
         # What an earlier plan sent is selected too. It is faulty only if a replaced version ran it.
         retried = {id_ for id_, note in notes if note == _IN_RUN}
         repeats = [
@@ -227,9 +250,9 @@ class _Planner:
             and (call.id in retried or (call.replays and call.id == repeat_id(call.replays)))
         ]
         if repeats and (self._serving or not self._filter.version):
-            found |= {call.id for call in repeats}
+            repeated_ids |= {call.id for call in repeats}
             self._has_repeats = True
-        return [call for call in lineage.calls.values() if call.id in found]
+        return [call for call in lineage.calls.values() if call.id in repeated_ids]
 
     def _obstacles(self) -> Iterator[tuple[Skip, Sequence[Call]]]:
         """Yield the selected calls that cannot be repeated, by reason; the first reason counts."""
@@ -245,10 +268,10 @@ class _Planner:
         yield Skip.JOIN, [c for c in left if c.id in unpaired and c.status is not CallStatus.FAILED]
         missing = self._calls.without_input([call.id for call in left])
         lost = [call for call in failed if call.id in missing and call.id not in self._skips]
-        for (network, socket), some in replays.by_socket(control, lost).items():
+        for (network, socket), group in replays.by_socket(control, lost).items():
             with suppress(Denied):
                 dead = dead_queue(queue_of(network, socket))
-                ids = {call.id for call in some}
+                ids = {call.id for call in group}
                 missing -= ids & replays.dead_letters(control, dead, ids).keys()
         yield Skip.NO_INPUT, [call for call in left if call.id in missing]
 
@@ -270,25 +293,29 @@ def carry_out(
     call_changes.check_locks(control, planned.calls)
     failed = [call for call in planned.calls if call.status is CallStatus.FAILED]
     steps = reported_failures.failed_steps(control, failed)
-    found = replays.retry(control, failed, once=True) if failed else []
-    replays.note(control, "replayed", [(r.old, _IN_RUN) for r in found if r.id == r.old.id])
+    repeats = replays.retry(control, failed, once=True) if failed else []
+    replays.note(
+        control,
+        "replayed",
+        [(repeat.old, _IN_RUN) for repeat in repeats if repeat.id == repeat.old.id],
+    )
     # A canvas continues with its retried steps, so a second plan must not start it again.
     replays.note(control, "replayed", [(call, _IN_RUN) for call in failed if steps.get(call.id)])
-    retried = len(found)
+    retried = len(repeats)
     try:
         for (network, name), calls in by_socket.items():
             socket = control.store.flows.socket(name, network)
             others = [call for call in calls if call.status is not CallStatus.FAILED]
             for batch in call_pages.by_input_size(control, others, _BATCH):
-                before = len(found)
-                found += _send(control, planned, socket, batch)
-                if before // 5000 != len(found) // 5000:
-                    on_progress(f"{len(found):,} of {len(planned.calls):,} calls sent")
+                before = len(repeats)
+                repeats += _send(control, planned, socket, batch)
+                if before // 5000 != len(repeats) // 5000:
+                    on_progress(f"{len(repeats):,} of {len(planned.calls):,} calls sent")
     finally:
-        if sent := [repeat.old for repeat in found[retried:]]:
+        if sent := [repeat.old for repeat in repeats[retried:]]:
             result = f"{plural(len(sent), 'call')} replayed"
             call_changes.record(control, "replay", "flowctl replay", sent, "", result)
-    return found
+    return repeats
 
 
 def _send(
@@ -298,7 +325,7 @@ def _send(
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
     around = replays.collectors_around(control, socket)
     messages = {}
-    gathers = [own for own in around if own.generator]
+    gathers = [collector for collector in around if collector.generator]
     due = schedules.due_times(control, calls)
     for call in calls:
         if value := inputs.get(call.id):
@@ -316,7 +343,9 @@ def _send(
 
 def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Message]) -> None:
     """Send the other arguments of joins into the runs that these messages will begin."""
-    values = [(m, value) for m in firsts for value in planned.join_values.get(m.replays, ())]
+    values = [
+        (first, value) for first in firsts for value in planned.join_values.get(first.replays, ())
+    ]
     if not values:
         return
     ids = [value.recorded_in for _, value in values]
@@ -328,7 +357,11 @@ def _send_recorded_values(control: Control, values: Sequence[tuple[Message, Join
     inputs = control.store.traffic.calls.inputs([value.recorded_in for _, value in values])
     sockets = {value.plug.queue: value.socket for _, value in values}
     around = {
-        queue: [own for own in replays.collectors_around(control, socket) if own.generator]
+        queue: [
+            collector
+            for collector in replays.collectors_around(control, socket)
+            if collector.generator
+        ]
         for queue, socket in sockets.items()
     }
     outgoing = []
@@ -338,9 +371,12 @@ def _send_recorded_values(control: Control, values: Sequence[tuple[Message, Join
         arguments = decoding.decode(given.body, dict[str, Raw]) if given and is_named else {}
         if body := arguments.get(plug.spec.argument):
             message = first.child(
-                child_call_id(first.id, f"{plug.queue} again", 0), Value(bytes(body)),
-                plug=plug.name, argument=plug.spec.argument, sent_at=control.clock.now(),
-            )  # fmt: skip
+                child_call_id(first.id, f"{plug.queue} again", 0),
+                Value(bytes(body)),
+                plug=plug.name,
+                argument=plug.spec.argument,
+                sent_at=control.clock.now(),
+            )
             # No call has sent it, so none counts it among its outputs.
             message = replace(message, parent="", keyed=True)
             message = replays.as_late(message, around[plug.queue])

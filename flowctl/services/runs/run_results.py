@@ -37,10 +37,10 @@ class RunEnd:
                     control.store.traffic.retries.find_awaited(calls.run(control, self._name))
                 )
                 return state
-            found = calls.trace(control, self._name, with_senders=False)
+            traced = calls.trace(control, self._name, with_senders=False)
         except NotFound:
             return ConditionState(False, f"run {self._name} has not started")
-        states = map(self._check_run, sorted({call.run_id for call in found} - {self._name}))
+        states = map(self._check_run, sorted({call.run_id for call in traced} - {self._name}))
         return next((other for other in states if not other.done), state)
 
     def _check_run(self, name: str) -> ConditionState:
@@ -50,34 +50,37 @@ class RunEnd:
 
 
 def only_call(control: Control, name: str, socket: Socket) -> Call:
-    """Return the one successful call of a socket in a run, or in the runs in which a join continues it.
+    """Return the one successful call of a socket in a run.
+
+    The runs in which a join continues that run are included.
 
     Raises:
-        CallFailed: another call of the socket has failed or was cancelled; or there is none, and any call has.
+        CallFailed: another call of the socket has failed or was cancelled; or there is none, and
+            any call has.
         Refused: there is none for another reason, or there are several.
     """
-    found = calls.trace(control, name, with_senders=False)
-    places = renamed_queues.present_sockets(control, found)
-    own = [call for call in found if places[call.id] == (socket.network, socket.name)]
-    results = [c for c in own if c.status is CallStatus.FINISHED and c.plug != RESULT_PLUG]
+    traced = calls.trace(control, name, with_senders=False)
+    places = renamed_queues.present_sockets(control, traced)
+    of_socket = [call for call in traced if places[call.id] == (socket.network, socket.name)]
+    results = [c for c in of_socket if c.status is CallStatus.FINISHED and c.plug != RESULT_PLUG]
     if len(results) == 1:
-        _refuse_failures([call for call in own if call.failure != SKIPPED])
+        _refuse_failures([call for call in of_socket if call.failure != SKIPPED])
         return results[0]
     if results:
         raise Refused(
             f"{socket.name} has {len(results)} results in run {name}",
             remedy="name the task that collects them",
         )
-    _refuse_failures(found)
+    _refuse_failures(traced)
     calls.refuse_unrecorded(control, socket)
     raise Refused(
         f"run {name} has ended without a call of {socket.name}", remedy=f"flowctl trace {name}"
     )
 
 
-def _refuse_failures(found: list[Call]) -> None:
-    """Raise `CallFailed` for the first of these calls that failed, or else for the first cancelled one."""
-    latest = latest_attempts(found)
+def _refuse_failures(run_calls: list[Call]) -> None:
+    """Raise `CallFailed` for the first failed call, or else for the first cancelled one."""
+    latest = latest_attempts(run_calls)
     cancelled = [call for call in latest if call.status is CallStatus.CANCELLED]
     for call in (*own_failures(latest), *cancelled):
         if "." in call.socket:

@@ -25,12 +25,15 @@ MOST_RUNS = 10_000
 
 
 class OpenRun(Struct, frozen=True, kw_only=True):
-    """A run that a selector has matched, or in which such a run continues, and that may have calls left."""
+    """A run that may have calls left: one that a selector has matched, or that continues one."""
 
     id: RunId
     calls: Sequence[Call]
     tagged: frozenset[str] | None
-    """The calls that received the tags or have the key, with their descendants; None if that is not recorded."""
+    """The calls that received the tags or have the key, with their descendants.
+
+    None if that is not recorded.
+    """
     others: Sequence[str]
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
 
@@ -47,7 +50,9 @@ def cancel(
     if (others := other_work(runs)) and not (only_tagged or force):
         raise Refused(
             f"nothing was cancelled: that would also end {others}",
-            remedy="set `only_tagged` to cancel only the tagged calls, or `force` for the whole runs",
+            remedy=(
+                "set `only_tagged` to cancel only the tagged calls, or `force` for the whole runs"
+            ),
         )
     if only_tagged:
         requested = request_tagged(control, runs)
@@ -76,16 +81,19 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
     control.refuse_readonly()
     if not selector:
         raise InvalidInput("no tag given", remedy="give a tag such as order=4711")
-    found = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
-    if len(found) > MOST_RUNS:
+    run_ids = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
+    if len(run_ids) > MOST_RUNS:
         raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
     keyed = {term: {call.id for call in control.store.tags.keyed_calls(term)} for term in selector}
     left: dict[RunId, OpenRun] = {}
-    matching = set(found)
-    for run in (run for run_id in found for run in _continuing(control, run_id, keyed, matching)):
-        left[run.id] = _combined(left[run.id], run) if run.id in left else run
+    matching = set(run_ids)
+    for run_id in run_ids:
+        for run in _continuing(control, run_id, keyed, matching):
+            left[run.id] = _combined(left[run.id], run) if run.id in left else run
     if not left:
-        raise Refused(f"nothing to cancel: {plural(len(found), 'run')} with this tag ended already")
+        raise Refused(
+            f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already"
+        )
     return list(left.values())
 
 
@@ -100,69 +108,90 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
 def _continuing(
     control: Control, run_id: RunId, keyed: dict[str, set[CallId]], matching: set[RunId]
 ) -> list[OpenRun]:
-    """Return a run and those that continue it, if they are open; `keyed` has the calls of each term as a key."""
-    found: list[Call] = []
+    """Return a run and those that continue it, if they are open.
+
+    `keyed` has, for each term, the calls that were sent with it as their key.
+    """
+    traced: list[Call] = []
     with suppress(NotFound):
-        found = calls.trace(control, run_id, with_senders=False)
+        traced = calls.trace(control, run_id, with_senders=False)
     runs: dict[RunId, list[Call]] = {run_id: []}
-    for call in found:
+    for call in traced:
         runs.setdefault(call.run_id, []).append(call)
-    if not (left := {id_: own for id_, own in runs.items() if _may_continue(control, id_, own)}):
+    if not (
+        left := {
+            id_: run_calls
+            for id_, run_calls in runs.items()
+            if _may_continue(control, id_, run_calls)
+        }
+    ):
         return []
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
-    with_key = {run_id, *(call.id for call in found)} & set[str]().union(*keyed.values())
+    with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed.values())
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed))
     tagged = _tagged(
-        control, found, receivers, {term: with_key & ids for term, ids in keyed.items()}
+        control, traced, receivers, {term: with_key & ids for term, ids in keyed.items()}
     )
     if with_key:
-        others += tagged_calls.other_keys(found, tagged or with_key)
+        others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(left.keys() - matching):
         others += tagged_calls.other_calls(left[id_], tagged or ())
-    return [OpenRun(id=id_, calls=own, tagged=tagged, others=others) for id_, own in left.items()]
+    return [
+        OpenRun(id=id_, calls=run_calls, tagged=tagged, others=others)
+        for id_, run_calls in left.items()
+    ]
 
 
-def _may_continue(control: Control, run_id: RunId, found: Sequence[Call]) -> bool:
-    """Return whether a run may have calls left, dead letters among them; without the record of its first call, that is unknown."""
+def _may_continue(control: Control, run_id: RunId, run_calls: Sequence[Call]) -> bool:
+    """Return whether a run may have calls left, dead letters among them.
+
+    Without the record of its first call that is unknown, so it may.
+    """
     return (
-        any(map(tagged_calls.may_run, found))
-        or run_progress.missing_calls(found) != 0
-        or any(call.status is CallStatus.FAILED for call in run_progress.latest_attempts(found))
-        or run_id not in (str(call.id) for call in found)
-        or bool(run_progress.unrecorded_retries(control, found))
+        any(map(tagged_calls.may_run, run_calls))
+        or run_progress.missing_calls(run_calls) != 0
+        or any(call.status is CallStatus.FAILED for call in run_progress.latest_attempts(run_calls))
+        or run_id not in (str(call.id) for call in run_calls)
+        or bool(run_progress.unrecorded_retries(control, run_calls))
     )
 
 
 def _tagged(
     control: Control,
-    found: Sequence[Call],
+    traced: Sequence[Call],
     receivers: Sequence[tuple[Tag, str]],
     keyed: dict[str, set[str]],
 ) -> frozenset[str] | None:
-    """Return the calls that match each term, themselves or by an ancestor; None if that is not recorded."""
+    """Return the calls that match each term, themselves or by an ancestor.
+
+    Returns None if that is not recorded.
+    """
     traffic = control.store.traffic
-    later = tagged_calls.later_calls(call_descent.links(control, found))
+    later = tagged_calls.later_calls(call_descent.links(control, traced))
     by_term = []
     for term, with_key in keyed.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
         if "" in ids:
             return None
         # A function gives its tag to the first ID of a key, which may have been used again.
-        latest = traffic.keys.present(found[0].network, ids).values() if found else ids
-        own = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in found}}
-        by_term.append(tagged_calls.reachable({*own, *with_key}, later))
+        latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
+        receiving = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in traced}}
+        by_term.append(tagged_calls.reachable({*receiving, *with_key}, later))
     return frozenset(set.intersection(*by_term))
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
-    """Request the cancellation of the tagged calls of runs; of the whole run if its first call is tagged.
+    """Request the cancellation of the tagged calls of runs.
+
+    If the first call of a run is tagged, the whole run is cancelled.
 
     Raises:
         Refused: all have ended, or it is not recorded which calls are tagged.
     """
     if unknown := [run.id for run in runs if run.tagged is None]:
         raise Refused(
-            f"nothing was cancelled: an earlier release has tagged run {unknown[0]}, without its calls",
+            f"nothing was cancelled: an earlier release has tagged run {unknown[0]}, "
+            "without its calls",
             remedy=f"cancel them by their IDs: flowctl trace {unknown[0]}",
         )
     requested = [
@@ -171,9 +200,11 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
         else _request_calls(control, run, runs)
         for run in runs
     ]
-    if not (found := [gone for gone in requested if gone.only is None or gone.only or gone.left]):
+    if not (
+        effective := [gone for gone in requested if gone.only is None or gone.only or gone.left]
+    ):
         raise Refused("nothing to cancel: the calls with this tag ended already")
-    return found
+    return effective
 
 
 def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> Cancelled:

@@ -23,28 +23,33 @@ _SETTINGS = {
 
 
 def lasting_credentials() -> str:
-    """Return `KEY_ID:SECRET` from the variables of this process; empty if it has none, or temporary ones."""
-    found = [os.environ.get(name, "").strip() for name in VARIABLES]
+    """Return `KEY_ID:SECRET` from the variables of this process.
+
+    It is empty if the process has no credentials, or temporary ones.
+    """
+    parts = [os.environ.get(name, "").strip() for name in VARIABLES]
     is_temporary = any(map(os.environ.get, _TOKENS))
-    return ":".join(found) if all(found) and not is_temporary else ""
+    return ":".join(parts) if all(parts) and not is_temporary else ""
 
 
 def open_client(url: str, options: Mapping[str, str], credentials: str) -> Any:
-    """Return a client for `KEY_ID:SECRET`, or else for the credentials of this host; None if it has none.
+    """Return a client for `KEY_ID:SECRET`, or else for the credentials of this host.
+
+    Returns None if the host has none.
 
     Raises:
         Misconfigured: boto3 is missing, or the settings of AWS on this host are invalid.
     """
     with _settings_errors(url):
         session = _session(credentials)
-        if (found := session.get_credentials()) is None:
+        if (effective := session.get_credentials()) is None:
             return None
-        found.get_frozen_credentials()  # logs in to SSO, or assumes a role
+        effective.get_frozen_credentials()  # logs in to SSO, or assumes a role
         return _client(session, options)
 
 
 def configured_options(url: str, options: Mapping[str, str]) -> dict[str, str]:
-    """Return the endpoint and the region that the variables or the profile of this host add to a URL.
+    """Return the endpoint and the region that this host's variables or profile add to a URL.
 
     Raises:
         Misconfigured: as for `open_client`.
@@ -56,11 +61,11 @@ def configured_options(url: str, options: Mapping[str, str]) -> dict[str, str]:
         with closing(_client(session, options)) as client:
             endpoint = client.meta.endpoint_url
         with closing(_client(session, options, ignore_configured_endpoint_urls=True)) as client:
-            found = {} if endpoint == client.meta.endpoint_url else {"endpoint": endpoint}
+            added = {} if endpoint == client.meta.endpoint_url else {"endpoint": endpoint}
         region = os.environ.get("AWS_REGION") or session.region_name
     if region and "region" not in options:
-        found["region"] = region
-    return found
+        added["region"] = region
+    return added
 
 
 def _session(credentials: str) -> Any:

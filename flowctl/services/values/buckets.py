@@ -25,14 +25,22 @@ _FULL = ("StorageFull", "QuotaExceeded", "InsufficientStorage", "quota exceeded"
 _MISSING = ("404", "NoSuchKey")
 _DENIED = ("403", "AccessDenied")
 _INVALID_CREDENTIALS = (
-    "400", "ExpiredToken", "InvalidAccessKeyId", "InvalidToken", "InvalidTokenId", "SignatureDoesNotMatch",
-)  # fmt: skip
+    "400",
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "InvalidTokenId",
+    "SignatureDoesNotMatch",
+)
 """The answer to HEAD has only a number."""
 _RIGHTS = "s3:GetObject, s3:PutObject and s3:DeleteObject"
 _PROBE = ".flowctl-probe"
 """An empty object that shows whether objects can be read."""
 _SEARCH_PAUSE = 30.0
-"""Seconds between searches for credentials on a host without any; the one for a role takes seconds."""
+"""Seconds between searches for credentials on a host without any.
+
+The search for a role takes seconds.
+"""
 _keys_in = lru_cache(PrivateKeys)
 
 
@@ -50,7 +58,7 @@ class Bucket:
             max_concurrency=6, max_io_queue=16, preferred_transfer_client="classic"
         )
         self.was_refused = False
-        """Whether the server has refused the credentials of this host, which may have newer ones."""
+        """Whether the server refused the credentials of this host, which may have newer ones."""
 
     def put(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Upload a file.
@@ -66,7 +74,8 @@ class Bucket:
             if not self._has_host_credentials:
                 raise
             raise Misconfigured(
-                f"the value store {self._url} refuses the AWS credentials of this host: {error.strerror}"
+                f"the value store {self._url} refuses the AWS credentials of this host: "
+                f"{error.strerror}"
             ) from error
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
@@ -76,8 +85,8 @@ class Bucket:
 
     def chunks(self, value_id: str) -> Iterator[bytes]:
         """Yield the content of a value."""
-        found = self._read(partial(self._client.get_object, **self._place(value_id)))
-        with self._as_os_error(), closing(found["Body"]) as body:
+        response = self._read(partial(self._client.get_object, **self._place(value_id)))
+        with self._as_os_error(), closing(response["Body"]) as body:
             yield from body.iter_chunks(CHUNK)
 
     def delete(self, value: StoredValue) -> None:
@@ -87,8 +96,10 @@ class Bucket:
             self._client.delete_object(**place)
         if value.size >= self._transfer.multipart_threshold:
             with suppress(OSError), self._as_os_error():  # a policy may not allow it
-                found = self._client.list_multipart_uploads(Bucket=self._name, Prefix=place["Key"])
-                for upload in found.get("Uploads", ()):
+                response = self._client.list_multipart_uploads(
+                    Bucket=self._name, Prefix=place["Key"]
+                )
+                for upload in response.get("Uploads", ()):
                     self._client.abort_multipart_upload(**place, UploadId=upload["UploadId"])
 
     def _place(self, name: str) -> dict[str, str]:
@@ -133,7 +144,9 @@ class Bucket:
         # botocore raises RuntimeError if renewed credentials have expired, too.
         except (Boto3Error, BotoCoreError, ClientError, RuntimeError) as error:
             # The error of an upload wraps that of its request.
-            causes = [item for item in (error, error.__context__) if isinstance(item, ClientError)]
+            causes = [
+                cause for cause in (error, error.__context__) if isinstance(cause, ClientError)
+            ]
             code = causes[0].response["Error"].get("Code", "") if causes else ""
             converted = _os_error(code, str(error).rpartition("An error occurred ")[2])
             self.was_refused |= isinstance(converted, _RefusedError) and self._has_host_credentials
@@ -201,7 +214,9 @@ def with_options(url: str, options: dict[str, str]) -> str:
 
 
 def new_bucket(url: str, credentials: str) -> Bucket | None:
-    """Return a bucket for `KEY_ID:SECRET`, or else for the credentials of this host; None if it has none.
+    """Return a bucket for `KEY_ID:SECRET`, or else for the credentials of this host.
+
+    Returns None if the host has none.
 
     Raises:
         InvalidInput: the URL is invalid.
@@ -221,27 +236,31 @@ _opened: dict[tuple[object, ...], _Opened] = {}
 
 
 def open_bucket(control: Control, url: str) -> Bucket:
-    """Return a configured bucket, with the stored credentials if this host can decrypt them, else with its own.
+    """Return a configured bucket.
+
+    It has the stored credentials if this host can decrypt them, and else those of the host.
 
     Raises:
         Misconfigured: this host has neither.
     """
-    stored = {item.url: item.credentials for item in control.store.values.settings()}.get(url)
+    stored = {setting.url: setting.credentials for setting in control.store.values.settings()}.get(
+        url
+    )
     try:
         credentials = _keys_in(control.settings.secret_keys).decrypt(stored) if stored else ""
     except Refused:
         credentials = ""
     if bucket := _cached_bucket(url, credentials, control.clock.monotonic()):
         return bucket
-    own = f"give it a role, a profile, or {' and '.join(bucket_clients.VARIABLES)}"
+    of_host = f"give it a role, a profile, or {' and '.join(bucket_clients.VARIABLES)}"
     keys = f"copy the keys for secrets to {control.settings.secret_keys}, or " if stored else ""
     raise Misconfigured(
-        f"this host has no credentials for the value store {url}", remedy=keys + own
+        f"this host has no credentials for the value store {url}", remedy=keys + of_host
     )
 
 
 def _cached_bucket(url: str, credentials: str, now: float) -> Bucket | None:
-    """Return the bucket of this process: a forked one must not use the connections of its parent."""
+    """Return the bucket of this process: a forked one must not use its parent's connections."""
     key = url, credentials, os.getpid()
     opened = _opened.get(key)
     if opened is None or now >= opened.until or (opened.bucket and opened.bucket.was_refused):

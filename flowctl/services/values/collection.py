@@ -1,9 +1,10 @@
 """Deletes the stored values that nothing refers to.
 
-A search reads all payloads of the database, then all queues, then the database again, in the order in which
-messages move. Workers and senders report the values that they hold every two seconds. A value is unused
-when searches have missed it for a while, and nobody has reported it meanwhile. It then expires. If this
-host cannot change its store, as a scheduler without the keys for secrets, workers delete its content.
+A search reads all payloads of the database, then all queues, then the database again, in the order
+in which messages move. Workers and senders report the values that they hold every two seconds. A
+value is unused when searches have missed it for a while, and nobody has reported it meanwhile. It
+then expires. If this host cannot change its store, as a scheduler without the keys for secrets,
+workers delete its content.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ LEAST_AGE = 2.5 * RENEWAL
 
 
 def _find_unused(control: Control) -> tuple[list[StoredValue], list[StoredValue]]:
-    """Return the values that a search misses, and those that it finds; queues are read only if needed."""
+    """Return the values that a search misses, and those that it finds.
+
+    Queues are read only if needed.
+    """
     values = control.store.values
     expired = {value.id for value in values.expired()}
     stored = [value for value in values.list_values() if value.id not in expired]
@@ -47,7 +51,10 @@ def _find_unused(control: Control) -> tuple[list[StoredValue], list[StoredValue]
 
 
 def count_unused(control: Control) -> int:
-    """Return how many values are unused now; for accounts that cannot search, as of the last search."""
+    """Return how many values are unused now.
+
+    Accounts that cannot search get the number of the last search.
+    """
     if _may_search(control):
         with suppress(BrokerUnavailable):
             return len(_find_unused(control)[0]) + len(control.store.values.expired())
@@ -84,7 +91,10 @@ def collect(control: Control, before: datetime) -> int:
 
 
 def collect_now(control: Control) -> int:
-    """Delete all values that are unused now, and return their number; this takes some seconds if there are any."""
+    """Delete all values that are unused now, and return their number.
+
+    This takes some seconds if there are any.
+    """
     if not _may_search(control):
         return 0
     if not _search(control):
@@ -94,15 +104,19 @@ def collect_now(control: Control) -> int:
 
 
 def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:
-    """Return the values in other stores than the database, for `delete_contents` after their rows are gone."""
+    """Return the values in other stores than the database.
+
+    They are for `delete_contents`, after their rows are gone.
+    """
     if len(set(control.store.schema())) > 1:
         return []
-    found = []
+    contents = []
     opened = cache(partial(open_value_store, control))
     for value in control.store.values.list_values():
-        with suppress(FlowError, OSError):
-            found += [(opened(value.store), value)] if value.store != DATABASE else []
-    return found
+        if value.store != DATABASE:
+            with suppress(FlowError, OSError):
+                contents.append((opened(value.store), value))
+    return contents
 
 
 def delete_contents(contents: Sequence[tuple[ValueStore, StoredValue]]) -> None:
@@ -117,6 +131,7 @@ def delete_contents(contents: Sequence[tuple[ValueStore, StoredValue]]) -> None:
 
 
 def _search(control: Control) -> list[StoredValue]:
+    """Record which values are used and which are not; return the unused ones."""
     unused, used = _find_unused(control)
     if found_again := [value.id for value in used if value.unused_since]:
         control.store.values.mark_used(found_again)

@@ -36,11 +36,11 @@ class ChosenStore(NamedTuple):
 def usage(control: Control) -> list[StoreUsage]:
     """Return the current store, and the earlier ones that still have values."""
     current = stores.current_store(control)
-    found = {current: StoreUsage(store=current, values=0, size=0)}
-    found |= {item.store: item for item in control.store.values.usage()}
+    by_store = {current: StoreUsage(store=current, values=0, size=0)}
+    by_store |= {row.store: row for row in control.store.values.usage()}
     return [
-        structs.replace(item, store=stores.place_of(control, url), is_current=url == current)
-        for url, item in found.items()
+        structs.replace(row, store=stores.place_of(control, url), is_current=url == current)
+        for url, row in by_store.items()
     ]
 
 
@@ -49,7 +49,8 @@ def set_store(control: Control, url: str) -> ChosenStore:
 
     Raises:
         InvalidInput: the address is invalid, or credentials are missing.
-        Misconfigured: the settings of AWS on this host are invalid, or their credentials are refused.
+        Misconfigured: the settings of AWS on this host are invalid, or their credentials are
+            refused.
         Unavailable: it cannot be written or read; nothing was changed.
     """
     control.may_write()
@@ -70,7 +71,10 @@ def set_store(control: Control, url: str) -> ChosenStore:
 
 
 def _bucket_url(control: Control, url: str) -> str:
-    """Return a URL with the endpoint and the region that are configured here, since other hosts may lack them."""
+    """Return a URL with the endpoint and the region that are configured here.
+
+    Other hosts may lack them.
+    """
     added = bucket_clients.configured_options(url, buckets.parse(url)[2])
     is_known = any(setting.url == url for setting in control.store.values.settings())
     if not added or (is_known and "endpoint" not in added):  # new credentials for its values
@@ -87,7 +91,7 @@ def _prepare_bucket(control: Control, url: str) -> Secret | None:
             remedy=f"set {' and '.join(bucket_clients.VARIABLES)} to store them as a secret, "
             "or use a profile or role of AWS",
         )
-    _try(control, url, bucket)
+    _test_store(control, url, bucket)
     if not credentials:
         return None
     return secret_values.encrypt(control, "cluster", "value-store", credentials)
@@ -103,11 +107,11 @@ def _prepare_directory(control: Control, name: str) -> str:
     with stores.store_errors(control, str(folder)):
         folder.mkdir(mode=0o770, exist_ok=True)
         (folder / stores.SIGN).touch()
-    _try(control, str(folder), stores.Directory(folder))
+    _test_store(control, str(folder), stores.Directory(folder))
     return str(folder)
 
 
-def _try(control: Control, url: str, store: stores.ValueStore) -> None:
+def _test_store(control: Control, url: str, store: stores.ValueStore) -> None:
     """Write, read and delete a value."""
     value = StoredValue(id=new_value_id(), store=url, size=0)
     with stores.store_errors(control, url), tempfile.NamedTemporaryFile(buffering=0) as file:

@@ -10,7 +10,7 @@ from flowctl.portable.formats.unset_marks import UNSET, UNSET_MARK, unmarked
 
 
 def with_marks(before: bytes, edited: bytes) -> bytes:
-    """Return edited JSON in which those fields are unset that were so before, and have the same value.
+    """Return edited JSON in which fields that were unset and kept their value are unset again.
 
     >>> with_marks(b'{"a": null, "b": null, "$flowctl_unset": ["a", "b"]}', b'{"a": 1, "b": null}')
     b'{"a": 1, "b": null, "$flowctl_unset": ["b"]}'
@@ -36,7 +36,7 @@ def _marked(before: Any, edited: Any) -> Any:
 
 
 def _counterparts(before: list[Any], edited: list[Any]) -> list[Any]:
-    """Return the former item for each one of a list; items may have been moved, added or removed."""
+    """Return the former item for each one of a list, whose items may be moved, added or removed."""
     equal = {_text(item): item for item in before}
     left = equal.keys() - map(_text, edited)
     changed = [item for item in before if isinstance(item, dict) and _text(item) in left]

@@ -47,12 +47,12 @@ def store_payloads(
     is_needed = cache(lambda: _stores_plain_values(control))
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         written = [
-            _write(item, folder)
-            if isinstance(item, ObjectPayload)
-            or len(item.body) > MAX_SENT
-            or (len(item.body) > LARGE and is_needed())
-            else item
-            for item in payloads
+            _write(payload, folder)
+            if isinstance(payload, ObjectPayload)
+            or len(payload.body) > MAX_SENT
+            or (len(payload.body) > LARGE and is_needed())
+            else payload
+            for payload in payloads
         ]
         if files := sorted(Path(folder).iterdir()):
             control.may_send(network, socket)
@@ -73,7 +73,10 @@ def _put(control: Control, url: str, network: str, file: Path) -> None:
 
 
 def _stores_plain_values(control: Control) -> bool:
-    """Return whether to store what a message could still carry; a sender may reach only the broker."""
+    """Return whether to store what a message could still carry.
+
+    A sender may reach only the broker.
+    """
     try:
         control.store.revision()
     except StateUnavailable:
@@ -97,7 +100,7 @@ def _write(payload: Payload, folder: str) -> Payload:
 
 
 def _reachable_store(control: Control) -> str:
-    """Return the current store, or the database if this machine lacks the directory or the credentials."""
+    """Return the current store, or the database if this host lacks its directory or credentials."""
     url = current_store(control)
     try:
         open_value_store(control, url)
@@ -132,7 +135,10 @@ def python_value(control: Control | None, body: bytes, *, keeps_marks: bool = Fa
 
 
 def self_contained(control: Control, value: Value) -> Value:
-    """Return a value that refers to no stored one: bytes, or JSON whose references have their data."""
+    """Return a value that refers to no stored one.
+
+    It is bytes, or JSON whose references have their data.
+    """
     if value.content_type not in (JSON, ARGUMENTS) or not ids_in(value.body):
         return value
     whole = whole_reference(value.body)
@@ -146,13 +152,21 @@ def self_contained(control: Control, value: Value) -> Value:
 
 
 def with_stored_json(control: Control, value: Value) -> Value:
-    """Return a value in which only files, arrays and tables are references; unchanged if that is too large."""
+    """Return a value in which only files, arrays and tables are references.
+
+    If that would be too large, the value is returned unchanged.
+    """
     is_json = value.content_type in (JSON, ARGUMENTS)
-    stored = [item for item in references_in(value.body) if item["type"] not in FORMATS]
+    stored = [
+        reference for reference in references_in(value.body) if reference["type"] not in FORMATS
+    ]
     if not is_json or not stored:
         return value
     known = control.store.values.find(ids_in(value.body))
-    if sum(known[item[KEY]].size for item in stored if item[KEY] in known) > MAX_RESULT:
+    if (
+        sum(known[reference[KEY]].size for reference in stored if reference[KEY] in known)
+        > MAX_RESULT
+    ):
         return value
     with _reader(control) as reader:
         body = _encode(reader.load_json(value.body)).encode(errors="replace")

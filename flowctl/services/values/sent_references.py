@@ -1,4 +1,7 @@
-"""Checks the references in what a sender sends: workers fetch every stored value that a message names."""
+"""Checks the references in what a sender sends.
+
+Workers fetch every stored value that a message names.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,9 @@ _DEEPEST = 16
 
 
 def checked(control: Control, payloads: Sequence[Payload]) -> list[Payload]:
-    """Return payloads without the fields that their references claim to contain; workers read the true ones.
+    """Return payloads without the fields that their references claim to contain.
+
+    Workers read the true fields.
 
     Raises:
         InvalidInput: one refers to a stored value that the token or account may not read.
@@ -44,18 +49,21 @@ def _checked(control: Control, payload: Payload) -> Payload:
 
 
 def _stored_ids(body: bytes, depth: int = 0) -> set[str]:
-    """Return the stored values that a body names, also in the JSON that its references contain as base64."""
-    found = set(ids_in(body))
+    """Return the stored values that a body names.
+
+    The JSON that its references contain as base64 is searched too.
+    """
+    ids = set(ids_in(body))
     for reference in references_in(body):
         if reference[KEY]:
-            found.add(reference[KEY])
+            ids.add(reference[KEY])
         elif reference["type"] not in FORMATS:
             if depth == _DEEPEST:
                 raise InvalidInput(f"more than {_DEEPEST} references contain each other")
             with suppress(ValueError, RecursionError):  # nor can anything else read it
                 inner = json.dumps(json.loads(base64.b64decode(reference["data"])))
-                found |= _stored_ids(inner.encode(), depth + 1)
-    return found
+                ids |= _stored_ids(inner.encode(), depth + 1)
+    return ids
 
 
 def _readable(control: Control, ids: set[str]) -> set[str]:

@@ -23,7 +23,8 @@ def read(control: Control, fields: Iterable[StoredField]) -> dict[StoredField, S
     """Return the values of fields; None for one that is missing.
 
     Raises:
-        Malformed: too many stored values contain each other. The other errors are those of `transfers.get`.
+        Malformed: too many stored values contain each other. The other errors are those of
+            `transfers.get`.
     """
 
     @lru_cache(maxsize=1)
@@ -32,23 +33,26 @@ def read(control: Control, fields: Iterable[StoredField]) -> dict[StoredField, S
 
     def follow(field: StoredField) -> Scalar | None:
         for _ in range(_DEEPEST):
-            found = read_field(content(field.value_id), field.steps)
-            if not isinstance(found, StoredField):
-                return found
-            field = found
+            inner = read_field(content(field.value_id), field.steps)
+            if not isinstance(inner, StoredField):
+                return inner
+            field = inner
         raise Malformed(f"a path leads through more than {_DEEPEST} stored values")
 
     return {field: follow(field) for field in sorted(set(fields))}
 
 
 def for_sender(control: Control, socket: Socket, payloads: Sequence[Payload]) -> list[Payload]:
-    """Return payloads with the fields of a socket's tags and join; a worker reads what the sender may not."""
+    """Return payloads with the fields of a socket's tags and join.
+
+    A worker reads what the sender may not.
+    """
     paths = [path for path in (*socket.spec.tags.values(), socket.spec.join.field) if path]
     parameters = socket.task.arguments if socket.task else ()
 
     def complete(payload: Payload) -> Payload:
-        found = (unread(path, payload, payload.argument, parameters=parameters) for path in paths)
-        if fields := [field for some in found for field in some]:
+        by_path = (unread(path, payload, payload.argument, parameters=parameters) for path in paths)
+        if fields := [field for of_path in by_path for field in of_path]:
             with suppress(FlowError):
                 body = with_fields(payload.body, read(control, fields))
                 return structs.replace(payload, body=body)

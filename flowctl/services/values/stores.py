@@ -1,6 +1,7 @@
 """The stores of large values: a directory, the state database, or an S3-compatible bucket.
 
-Their methods raise `FileNotFoundError` for a missing value, and `OSError` or `Unavailable` otherwise.
+Their methods raise `FileNotFoundError` for a missing value, and `OSError` or `Unavailable`
+otherwise.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ _DELETED_AT_ONCE = 32
 
 
 class ValueStore(Protocol):
-    """Holds the content of values. With `may_link`, a file may become another name of the stored one."""
+    """Holds the content of values.
+
+    With `may_link`, a file may become another name of the stored one.
+    """
 
     def put(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Store the content of a file durably."""
@@ -57,11 +61,11 @@ class Directory:
         target.unlink(missing_ok=True)
         _place(path, target, may_link=may_link)
         for written in (target, self._folder):
-            number = os.open(written, os.O_RDONLY)
+            descriptor = os.open(written, os.O_RDONLY)
             try:
-                os.fsync(number)
+                os.fsync(descriptor)
             finally:
-                os.close(number)
+                os.close(descriptor)
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Link or copy the file of a value."""
@@ -92,7 +96,10 @@ def file_chunks(path: Path) -> Iterator[bytes]:
 
 
 class DatabaseStore:
-    """Rows of `CHUNK` bytes. Each has its own transaction, so that commits of calls pass in between."""
+    """Rows of `CHUNK` bytes.
+
+    Each has its own transaction, so that commits of calls pass in between.
+    """
 
     def __init__(self, control: Control) -> None:
         self._values = control.store.values

@@ -44,7 +44,7 @@ def put(control: Control, url: str, network: str, path: Path, *, may_link: bool 
                 raise Unavailable("a part of a value was removed while it was written")
         except BaseException:
             with suppress(OSError, FlowError):  # else it is collected later
-                if not any(item.is_complete for item in values.find([value.id]).values()):
+                if not any(stored.is_complete for stored in values.find([value.id]).values()):
                     store.delete(value)
                     values.discard(value.id)
             raise
@@ -88,7 +88,10 @@ def chunks(control: Control, value: StoredValue) -> Iterator[bytes]:
 
 
 def _hides_links(control: Control, value: StoredValue) -> bool:
-    """Return whether the account may not read the links of approvals; in the database, the server masks them."""
+    """Return whether the account may not read the links of approvals.
+
+    In the database, the server masks them.
+    """
     account = control.store.accounts.cached if value.store != DATABASE else None
     return account is not None and not account.reads_messages
 
@@ -103,7 +106,10 @@ def _stored_chunks(control: Control, value: StoredValue) -> Iterator[bytes]:
 
 
 def chunks_for_dump(control: Control, value: StoredValue) -> Iterator[bytes]:
-    """Yield what exists of a value: one that was collected meanwhile, or is lost, must not prevent backups."""
+    """Yield what exists of a value.
+
+    A value that was collected meanwhile, or is lost, must not prevent backups.
+    """
     try:
         yield from chunks(control, value)
     except NotFound as error:
@@ -137,7 +143,7 @@ def _missing(value_id: str, reason: str) -> NotFound:
 
 
 def delete_expired(control: Control) -> int:
-    """Delete the expired values in the stores that this host can change, and return their number."""
+    """Delete the expired values in the stores that this host can change; return their number."""
     deleted = 0
     unusable = set[str]()
     for value in control.store.values.expired():
@@ -157,7 +163,10 @@ def delete_expired(control: Control) -> int:
 
 @contextmanager
 def renewing(control: Control, held: Callable[[], Collection[str]]) -> Iterator[None]:
-    """Report in a thread that the values with the IDs from `held` are in use, as no collection can see that."""
+    """Report in a thread that the values with the IDs from `held` are in use.
+
+    No collection could see that by itself.
+    """
     ended = threading.Event()
 
     def renew() -> None:

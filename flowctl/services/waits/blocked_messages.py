@@ -27,7 +27,10 @@ def explain_queues(
     network: str = "",
     processors: Sequence[Processor] = (),
 ) -> list[QueueRow]:
-    """Return queues with the reason why their messages are not consumed; `processors` saves reading them."""
+    """Return queues with the reason why their messages are not consumed.
+
+    The processors are read from the database unless `processors` has them.
+    """
     if not any(row.ready for row in rows):
         return list(rows)
     flows = control.store.flows
@@ -51,7 +54,10 @@ def explain_queues(
 def _fully_busy(
     control: Control, network: str, known: Mapping[tuple[str, str], Processor]
 ) -> set[tuple[str, str]]:
-    """Return the (network, processor) whose executors all run calls; workers stop consuming during long ones."""
+    """Return the (network, processor) whose executors all run calls.
+
+    Workers stop consuming during long calls.
+    """
     busy: Counter[tuple[str, str]] = Counter()
     for worker in control.store.fleet.workers(network):
         busy[worker.network, worker.processor] += worker.busy
@@ -65,9 +71,8 @@ def reason(control: Control, queue: str) -> str:
         return ""
     rows = [row for row in queues.rows_of(control) if row.name == queue]
     row = rows[0] if rows else QueueRow(queue, "", LEFT, queue)
-    return explain_queues(control, [replace(row, ready=depth.ready, consumers=depth.consumers)])[
-        0
-    ].reason
+    measured = replace(row, ready=depth.ready, consumers=depth.consumers)
+    return explain_queues(control, [measured])[0].reason
 
 
 def finding(row: QueueRow) -> Finding | None:

@@ -27,28 +27,28 @@ from flowctl.services.object_names import scope
 def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
     """Return the joins with waiting values, the one with the oldest value first."""
     chosen = scope(control, network)
-    known = {_place(item): item for item in control.store.flows.sockets(chosen, processor)}
+    known = {_place(socket): socket for socket in control.store.flows.sockets(chosen, processor)}
     traffic = control.store.traffic
-    found = _join_rows(control, known, traffic.joins.piles(chosen))
-    found += [
+    rows = _join_rows(control, known, traffic.joins.piles(chosen))
+    rows += [
         _gather(known[gathering.socket], gathering)
         for gathering in traffic.joins.gatherings(chosen)
         if gathering.socket in known
     ]
-    return sorted(found, key=_oldest)
+    return sorted(rows, key=_oldest_first)
 
 
 def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     """Return the joins of one socket, including an empty one."""
     traffic = control.store.traffic
     place = _place(socket)
-    found = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
-    found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
-    if not found:
+    rows = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
+    rows += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
+    if not rows:
         plugs = control.store.flows.plugs(socket.network)
         if socket.spec.wait_all or fed_arguments(socket, plugs):
-            found = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
-    return sorted(found, key=_oldest)
+            rows = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
+    return sorted(rows, key=_oldest_first)
 
 
 def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
@@ -71,12 +71,12 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     piles = control.store.traffic.joins.piles(socket=place, keys=keys) if key else []
     if chosen := _join_rows(control, {place: socket}, piles):
         return chosen[0], control.store.traffic.joins.waiting_values(place, piles[0].key)
-    found = of_socket(control, socket)
-    if not key and found and found[0].key and found[0].rule != "gather":
-        return find(control, f"{address}@{found[0].key}")
-    chosen = [row for row in found if row.key == key or (not key and row is found[0])]
+    rows = of_socket(control, socket)
+    if not key and rows and rows[0].key and rows[0].rule != "gather":
+        return find(control, f"{address}@{rows[0].key}")
+    chosen = [row for row in rows if row.key == key or (not key and row is rows[0])]
     if not chosen:
-        near = nearest(key, [row.key for row in found])
+        near = nearest(key, [row.key for row in rows])
         raise NotFound(
             "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
         )
@@ -101,12 +101,12 @@ def _join_rows(
     return [
         _row(
             known[place],
-            some[0].field or key,
-            {pile.argument: pile.count for pile in some},
+            group[0].field or key,
+            {pile.argument: pile.count for pile in group},
             required[place],
-            min(pile.oldest_at for pile in some),
+            min(pile.oldest_at for pile in group),
         )
-        for (place, key), some in grouped.items()
+        for (place, key), group in grouped.items()
     ]
 
 
@@ -131,21 +131,21 @@ def _row(
     )
 
 
-def _gather(socket: Socket, found: Gathering) -> JoinRow:
+def _gather(socket: Socket, gathering: Gathering) -> JoinRow:
     missing = "the end of the stream"
-    if found.total is not None:
-        missing = f"{found.total - found.arrived:,} of {found.total:,}"
+    if gathering.total is not None:
+        missing = f"{gathering.total - gathering.arrived:,} of {gathering.total:,}"
     return JoinRow(
         network=socket.network,
         socket=socket.name,
         rule="gather",
-        key=found.key,
-        waiting={"values": found.arrived},
+        key=gathering.key,
+        waiting={"values": gathering.arrived},
         missing=(missing,),
-        oldest_at=found.oldest_at,
+        oldest_at=gathering.oldest_at,
     )
 
 
-def _oldest(row: JoinRow) -> tuple[bool, float, str]:
+def _oldest_first(row: JoinRow) -> tuple[bool, float, str]:
     at = row.oldest_at
     return at is None, at.timestamp() if at else 0.0, row.name

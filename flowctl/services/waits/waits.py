@@ -1,4 +1,4 @@
-"""Who waits for what: held calls, values in joins and delayed messages, by socket and for single calls."""
+"""Who waits for what: held calls, values in joins and delayed messages, by socket or by call."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ def list_waits(
     """Return what waits in a network, or in all, by socket and reason."""
     flows = control.store.flows
     chosen = scope(control, network)
-    found = of_sockets(
+    waits = of_sockets(
         control, flows.sockets(chosen, processor), flows.plugs(chosen), groups=groups
     )
-    return _with_pauses(control, found)
+    return _with_pauses(control, waits)
 
 
 def pause_of(control: Control, queue: str) -> str:
@@ -67,31 +67,31 @@ def pause_of(control: Control, queue: str) -> str:
     return ""
 
 
-def _with_pauses(control: Control, found: Sequence[Wait]) -> list[Wait]:
-    """Return waits in which all calls that would have their turn at a paused socket wait for the pause."""
+def _with_pauses(control: Control, waits: Sequence[Wait]) -> list[Wait]:
+    """Return waits in which all calls that await a turn at a paused socket wait for the pause."""
     merged = defaultdict[tuple[str, str], list[Wait]](list)
-    for wait in found:
+    for wait in waits:
         queue = queue_of(wait.network, wait.socket)
         is_paused = wait.reason in FOR_A_TURN and pause_of(control, queue)
         merged[queue, PAUSE if is_paused else wait.reason].append(wait)
-    return [_as_pause(some) if key[1] == PAUSE else some[0] for key, some in merged.items()]
+    return [_as_pause(group) if key[1] == PAUSE else group[0] for key, group in merged.items()]
 
 
-def _as_pause(found: Sequence[Wait]) -> Wait:
+def _as_pause(waits: Sequence[Wait]) -> Wait:
     groups: dict[str, WaitGroup] = {}
-    for group in (group for wait in found for group in wait.groups):
+    for group in (group for wait in waits for group in wait.groups):
         if other := groups.get(group.name):
             oldest = min(group.oldest_at, other.oldest_at)
             groups[group.name] = WaitGroup(group.name, group.count + other.count, oldest)
         else:
             groups[group.name] = group
     return structs.replace(
-        found[0],
+        waits[0],
         reason=PAUSE,
-        count=sum(wait.count for wait in found),
-        oldest_at=min((wait.oldest_at for wait in found if wait.oldest_at), default=None),
+        count=sum(wait.count for wait in waits),
+        oldest_at=min((wait.oldest_at for wait in waits if wait.oldest_at), default=None),
         groups=tuple(sorted(groups.values(), key=lambda group: -group.count)),
-        is_estimate=any(wait.is_estimate for wait in found),
+        is_estimate=any(wait.is_estimate for wait in waits),
     )
 
 
@@ -106,21 +106,27 @@ def of_sockets(
     }
     places = known | {queue: known[name] for queue, name in targets.items() if name in known}
     latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
-    found: dict[tuple[str, str], Wait] = {}
+    by_reason: dict[tuple[str, str], Wait] = {}
     for place, reason, count, oldest, due in control.store.traffic.waits.totals(
         known, places, latest
     ):
         socket = places[QueueName(place)]
-        if other := found.get((socket.queue, reason)):
+        if other := by_reason.get((socket.queue, reason)):
             count = count + other.count
             oldest = oldest or other.oldest_at
             due = min(filter(None, (due, other.due_at)), default=None)
-        found[socket.queue, reason] = Wait(
-            network=socket.network, socket=socket.name, reason=reason, count=count,
-            oldest_at=oldest, due_at=due,
-        )  # fmt: skip
-    order = sorted(found, key=lambda key: (key[0], [*REASONS].index(key[1])))
-    return [_with_groups(control, known[QueueName(key[0])], found[key], groups) for key in order]
+        by_reason[socket.queue, reason] = Wait(
+            network=socket.network,
+            socket=socket.name,
+            reason=reason,
+            count=count,
+            oldest_at=oldest,
+            due_at=due,
+        )
+    order = sorted(by_reason, key=lambda key: (key[0], [*REASONS].index(key[1])))
+    return [
+        _with_groups(control, known[QueueName(key[0])], by_reason[key], groups) for key in order
+    ]
 
 
 def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
@@ -128,11 +134,11 @@ def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wai
         return _with_joins(control, socket, wait, most or 1)
     if most and wait.reason in PARTITIONED:
         with suppress(StateDenied):  # payloads are hidden
-            found, is_estimate = control.store.traffic.waits.partitions(
+            partitions, is_estimate = control.store.traffic.waits.partitions(
                 socket.queue, wait.reason, wait.count, most
             )
-            if any(group.name for group in found):
-                return structs.replace(wait, groups=tuple(found), is_estimate=is_estimate)
+            if any(group.name for group in partitions):
+                return structs.replace(wait, groups=tuple(partitions), is_estimate=is_estimate)
     return wait
 
 
@@ -164,10 +170,10 @@ def find(control: Control, name: str, *, groups: int) -> Wait:
     """
     address, _, reason = name.partition("@")
     socket = socket_records.find(control, address)
-    found = of_sockets(control, [socket], control.store.flows.plugs(socket.network), groups=groups)
+    waits = of_sockets(control, [socket], control.store.flows.plugs(socket.network), groups=groups)
     if reason not in FOR_A_TURN:
-        found = _with_pauses(control, found)
-    if not (chosen := [wait for wait in found if reason in ("", wait.reason)]):
+        waits = _with_pauses(control, waits)
+    if not (chosen := [wait for wait in waits if reason in ("", wait.reason)]):
         raise NotFound("wait", name, message=f"nothing waits at {name}", remedy="flowctl ls waits")
     return max(chosen, key=lambda wait: wait.count)
 
@@ -183,13 +189,18 @@ def call_of_held(held: HeldCall) -> Call:
     """Return a held call as a queued one."""
     network, socket = split_queue(held.socket)
     return call_of(
-        held.message, network=network, socket=socket, status=CallStatus.QUEUED,
-        worker="", agent="", outputs=0,
-    )  # fmt: skip
+        held.message,
+        network=network,
+        socket=socket,
+        status=CallStatus.QUEUED,
+        worker="",
+        agent="",
+        outputs=0,
+    )
 
 
 def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
-    """Return what each of these calls waits for in the database, or the pause that keeps it queued."""
+    """Return what each call waits for in the database, or the pause that keeps it queued."""
     statuses = (CallStatus.QUEUED, CallStatus.RETRYING, CallStatus.WAITING)
     waiting = {call.id: call for call in calls if call.status in statuses}
     if not (ids := list(waiting)[:_MOST_EXPLAINED]):
@@ -197,24 +208,24 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     store = control.store
     now = control.clock.now()
     pause = cache(partial(pause_of, control))
-    found: dict[str, str] = {
+    sentences: dict[str, str] = {
         held.message.id: held_text(held, now, pause(held.socket))
         for held in held_calls(control, HeldQuery(ids=ids))
     }
     with suppress(StateDenied):  # an account that may only call
         for call_id, due_at in store.timers.due_times(ids).items():
-            found.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
-        found |= _explain_values(control, ids)
+            sentences.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
+        sentences |= _explain_values(control, ids)
     for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
         if text := pause(queue_of(call.network, call.socket)):
-            found.setdefault(call.id, text)
-    return found
+            sentences.setdefault(call.id, text)
+    return sentences
 
 
 def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     store = control.store
     now = control.clock.now()
-    found = {}
+    sentences = {}
     for call_id, place, key in store.traffic.waits.joins_of(ids):
         network, name = split_queue(QueueName(place))
         socket = store.flows.socket(name, network)
@@ -224,12 +235,15 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
                 text += f" with {socket.spec.join.field} {one_line(row.key, 40)}"
             if row.times_out_at:
                 text += f"; timeout {age(row.times_out_at, now)}"
-            found[call_id] = text
-    return found
+            sentences[call_id] = text
+    return sentences
 
 
 def with_held(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Add the held calls and the queued steps of their runs to calls; most of these have no record."""
+    """Add the held calls and the queued steps of their runs to calls.
+
+    Most of these have no record.
+    """
     known = {call.id: call for call in calls}
     for run_id in dict.fromkeys(call.run_id for call in calls):
         for held in held_calls(control, HeldQuery(run_id=run_id)):
@@ -259,6 +273,11 @@ def _queued_step(canvas: Canvas, path: Path, queue: str) -> Call:
     message = canvas.message(path[:-1]).child(place_id(canvas.id, path), NULL)
     network, socket = split_queue(QueueName(queue))
     return call_of(
-        message, network=network, socket=socket, status=CallStatus.QUEUED,
-        worker="", agent="", outputs=0,
-    )  # fmt: skip
+        message,
+        network=network,
+        socket=socket,
+        status=CallStatus.QUEUED,
+        worker="",
+        agent="",
+        outputs=0,
+    )
